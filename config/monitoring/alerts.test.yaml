@@ -192,6 +192,30 @@ tests:
           - labels: '{alertname="PlacementWritesFail"}'
             value: 1
 
+  - name: leases near their limit, and deadlines that stay late
+    interval: 1m
+    input_series:
+      - series: 'placement_leases{job="placement", instance="full"}'
+        values: "900x10"
+      - series: 'placement_leases{job="placement", instance="calm"}'
+        values: "700x10"
+      - series: 'placement_leases_max{job="placement", instance="full"}'
+        values: "1000x10"
+      - series: 'placement_leases_max{job="placement", instance="calm"}'
+        values: "1000x10"
+      - series: 'placement_key_deadline_delay_seconds{job="placement", instance="full"}'
+        values: "90x10"
+      - series: 'placement_key_deadline_delay_seconds{job="placement", instance="calm"}'
+        values: "30x10"
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing", instance=~"full|calm"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{alertname="PlacementKeyDeadlinesLate", instance="full"}'
+            value: 1
+          - labels: '{alertname="PlacementLeasesNearLimit", instance="full"}'
+            value: 1
+
   - name: a backup is overdue after two intervals, and if there is none
     interval: 1m
     input_series:

@@ -107,6 +107,24 @@ groups:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the quota is used"
           description: "Above the quota, writes that grow the store are refused. Compact, delete, or raise storage.quota_mib."
 
+      - alert: PlacementLeasesNearLimit
+        expr: placement_leases{job=~".*placement.*"} / placement_leases_max{job=~".*placement.*"} > 0.8
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of limits.leases_max is used"
+          description: "At the limit, nobody gets a lease. Each put with ?ttl= grants one, and one with ?expire_after= needs none."
+
+      - alert: PlacementKeyDeadlinesLate
+        expr: placement_key_deadline_delay_seconds{job=~".*placement.*"} > 60
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }}: keys expire or become due {{ $value | humanizeDuration }} late"
+          description: "More deadlines pass than the center can act on, or storage.deadline_grace_ms holds them back."
+
       - alert: PlacementWritesFail
         expr: rate(etcd_server_proposals_failed_total{job=~".*placement.*"}[5m]) > 1
         for: 5m

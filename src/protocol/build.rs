@@ -4,6 +4,7 @@
 use std::env;
 use std::error::Error;
 use std::path::PathBuf;
+use tonic_prost_build::{Config, FileDescriptorSet};
 
 /// The etcd client API.
 const ETCD: [&str; 4] = [
@@ -26,10 +27,11 @@ const NATIVE: [&str; 6] = [
 ];
 
 /// Messages that only members exchange or store. Not exposed by reflection.
-const INTERNAL: [&str; 5] = [
+const INTERNAL: [&str; 6] = [
     "proto/placement/internal/v1/auth.proto",
     "proto/placement/internal/v1/command.proto",
     "proto/placement/internal/v1/forward.proto",
+    "proto/placement/internal/v1/keys.proto",
     "proto/placement/internal/v1/members.proto",
     "proto/placement/internal/v1/peer.proto",
 ];
@@ -49,8 +51,7 @@ const SECRET: [&str; 5] = [
     ".placement.internal.v1.UserRecord",
 ];
 
-/// Settings shared by all file sets. The internal files import some public ones, which are therefore generated twice:
-/// the output must match, and the complete public set must be generated after the internal one.
+/// Settings shared by all file sets. A file that several sets import is generated for each, and the last output counts.
 fn builder() -> tonic_prost_build::Builder {
     tonic_prost_build::configure()
         // protoc 3.12 to 3.14 refuse `optional` without it, and later versions ignore it.
@@ -58,19 +59,56 @@ fn builder() -> tonic_prost_build::Builder {
         .bytes(".")
         // Clients keep every shard in memory, and few have a lineage.
         .boxed(".placement.v1.Shard.lineage")
+        // A range has many keys, and etcd's clients ask for no attributes.
+        .boxed(".mvccpb.KeyValue.attributes")
+        .btree_map(".placement.v1.Item.labels")
+        .btree_map(".placement.v1.PutRequest.labels")
         .extern_path(".etcdserverpb.WatchResponse", "crate::WatchResponse")
         .skip_debug(SECRET)
 }
 
+/// The internal files and etcd's, with the fields of each message `XExtension` moved to the message `X`.
+fn extended() -> Result<FileDescriptorSet, Box<dyn Error>> {
+    let mut set = Config::new()
+        .protoc_arg("--experimental_allow_proto3_optional")
+        .load_fds(&[&ETCD[..], &INTERNAL].concat(), &INCLUDES)?;
+    let mut extensions = Vec::new();
+    for file in &mut set.file {
+        let own = file
+            .message_type
+            .extract_if(.., |message| message.name().ends_with("Extension"));
+        extensions.extend(own);
+    }
+    for extension in extensions {
+        let name = extension.name().trim_end_matches("Extension");
+        let target = set.file.iter_mut().find_map(|file| {
+            let index = file.message_type.iter().position(|it| it.name() == name)?;
+            Some((file, index))
+        });
+        let (file, index) =
+            target.ok_or_else(|| format!("there is no message {name} to extend"))?;
+        let fields = &mut file.message_type[index].field;
+        let locations = &mut file.source_code_info.get_or_insert_default().location;
+        for field in extension.field {
+            // prost panics for a field without a location. The path is `message_type[index].field[number]`.
+            let mut location = locations.first().cloned().unwrap_or_default();
+            location.path = vec![4, index.try_into()?, 2, fields.len().try_into()?];
+            locations.push(location);
+            fields.push(field);
+        }
+    }
+    Ok(set)
+}
+
 fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
-    builder().compile_protos(&INTERNAL, &INCLUDES)?;
     builder()
         .file_descriptor_set_path(out.join("peer_api.bin"))
         .compile_protos(&PEER, &INCLUDES)?;
     builder()
         .file_descriptor_set_path(out.join("public_api.bin"))
         .compile_protos(&[&ETCD[..], &NATIVE, &ETCD_QUEUES].concat(), &INCLUDES)?;
+    builder().compile_fds(extended()?)?;
     let native = || builder().codec_path("crate::codec::Contiguous");
     native()
         .build_server(false)

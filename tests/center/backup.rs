@@ -134,9 +134,13 @@ async fn backup_of_a_newer_format_is_verified_and_rotated() -> Result<()> {
 
 /// The `placement-ctl` of 0.6.0 refuses a backup of a later data format, and backup jobs outlive upgrades.
 #[test]
-fn backup_of_a_new_center_has_a_format_that_version_0_6_saves() -> Result<()> {
+fn backup_of_a_center_in_format_5_has_a_format_that_version_0_6_saves() -> Result<()> {
     const FORMAT_OF_0_6: u32 = 5;
-    let server = Server::center()?;
+    let options = Options {
+        config: format!("[storage]\ninitial_format = {FORMAT_OF_0_6}"),
+        ..Options::default()
+    };
+    let server = Server::start(Kind::Center, options)?;
     server.ctl().run("kv put color blue")?;
     let dir = tempfile::TempDir::new_in(binary::scratch()?)?;
     let file = dir.path().join("backup.snap");

@@ -198,7 +198,9 @@ mod slow {
     #[tokio::test(flavor = "multi_thread")]
     async fn member_serves_and_stops_while_its_output_is_not_read() -> Result<()> {
         // The short period is logged as a warning, to standard error.
-        let mut server = with_config("[storage]\nauto_compaction_period_ms = 5000\nquota_mib = 1")?;
+        let mut server = with_config(
+            "[storage]\nauto_compaction_period_ms = 5000\nquota_mib = 1\ncompact_before_quota = false",
+        )?;
         server.stop()?;
         let (mut full, _unread) = UnixStream::pair()?;
         full.set_nonblocking(true)?;
@@ -247,7 +249,7 @@ mod slow {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn history_that_nothing_compacts_is_reported_early() -> Result<()> {
-        let server = with_config("[storage]\nquota_mib = 10")?;
+        let server = with_config("[storage]\nquota_mib = 10\ncompact_before_quota = false")?;
         let mut kv = client::kv(&server.url()).await?;
         for _ in 0..3 {
             kv.put(client::put("key", vec![0; 500_000])).await?;

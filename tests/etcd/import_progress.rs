@@ -55,6 +55,7 @@ impl MockEtcd {
             mod_revision: revision,
             version: revision - 1,
             lease: 0,
+            attributes: None,
         }
     }
 

@@ -1,5 +1,6 @@
 //! A rolling upgrade under load, from a released server to this build. `make upgrade-test` runs it.
 
+mod attributes;
 mod logins;
 mod placement;
 mod rollback;

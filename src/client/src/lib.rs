@@ -6,6 +6,7 @@
 mod backoff;
 pub mod balance;
 pub mod broker;
+mod cache;
 mod client;
 pub mod cluster;
 mod consumer;
@@ -26,12 +27,13 @@ pub mod registry;
 mod retry;
 mod watch;
 
+pub use cache::{Cache, CacheContents};
 pub use client::Client;
 pub use consumer::{ConsumedShard, Consumer, Seek, ShardChanges, StartAt, Subscription};
 pub use election::{Leadership, Observer};
 pub use error::{Error, Outcome};
 pub use kv::{
-    Condition, Consistency, Item, Operation, OperationResult, Pages, Pipeline, Read,
+    Condition, Consistency, Deadline, Item, Operation, OperationResult, Pages, Pipeline, Put, Read,
     ResponseFuture, Txn, TxnResult,
 };
 pub use lease::Lease;

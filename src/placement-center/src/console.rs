@@ -50,6 +50,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "names.js",
     "pager.js",
     "pages/attention.js",
+    "pages/attributes.js",
     "pages/audit.js",
     "pages/broadcasts.js",
     "pages/broker.js",

@@ -6,7 +6,7 @@
 //!
 //! # Compatibility
 //!
-//! The messages of [`placement::v1`] grow by fields, so end a struct literal with `..Default::default()`.
+//! Messages grow by fields, so end a struct literal with `..Default::default()`.
 //!
 //! `placement::internal`, `placement::peer` and [`PEER_FILE_DESCRIPTOR_SET`] are **not public API**, and may change
 //! in any release.

@@ -2,6 +2,7 @@
 
 from ._async_worker import AsyncWorker
 from ._broadcasts import Broadcast
+from ._cache import Cache
 from ._client import Client
 from ._consumer import ConsumedShard, Consumer
 from ._errors import (
@@ -21,6 +22,7 @@ from ._load import Resources
 from ._lock import Lock
 from ._lookup import Location, shard_of
 from ._member import Tls
+from ._offsets import ConsumerOffsets
 from ._shard import Shard
 from ._watch import Event, Watch
 from ._worker import Worker
@@ -28,11 +30,13 @@ from ._worker import Worker
 __all__ = [
     "AsyncWorker",
     "Broadcast",
+    "Cache",
     "Client",
     "CompactedError",
     "Condition",
     "ConsumedShard",
     "Consumer",
+    "ConsumerOffsets",
     "DeposedError",
     "Error",
     "Event",

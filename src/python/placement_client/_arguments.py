@@ -2,17 +2,20 @@
 
 import inspect
 import ipaddress
+import math
 import re
 from collections.abc import Iterable, Mapping
 from typing import TypeVar
 
 from ._errors import InvalidError
+from ._pb.placement.v1.kv_pb2 import KeySelector, Label
 from ._pb.placement.v1.placement_pb2 import ClusterName, Labels
 
 T = TypeVar("T")
 Data = str | bytes
 # Ten years. gRPC and the thread primitives overflow on infinity.
 SECONDS_MAX = 315_360_000
+DEADLINE_SECONDS_MAX = 9_000_000_000
 
 
 def data(name: str, value: Data) -> bytes:
@@ -30,13 +33,33 @@ def key(value: Data) -> bytes:
     return encoded
 
 
-def key_range(value: Data, prefix: bool) -> tuple[bytes, bytes]:
-    """etcd's `key` and `range_end`."""
-    if not prefix:
-        return key(value), b""
-    first = data("the prefix", value)
-    stem = first.rstrip(b"\xff")
-    return first or b"\0", stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
+def selector(value: Data, prefix: bool) -> KeySelector:
+    return KeySelector(prefix=data("the prefix", value)) if prefix else KeySelector(key=key(value))
+
+
+def label(value: str | None) -> Label | None:
+    """Parses NAME=VALUE."""
+    if value is None:
+        return None
+    name, equals, rest = text("label", value).partition("=")
+    if not equals:
+        raise InvalidError(f"label must be NAME=VALUE, not {value!r}")
+    return Label(name=name, value=rest)
+
+
+def deadline(expire_after: float | None, due_after: float | None) -> tuple[int | None, int | None]:
+    """Both times in milliseconds, rounded up so that no deadline is early."""
+    if expire_after is not None and due_after is not None:
+        raise InvalidError("a key has one deadline: pass expire_after or due_after")
+
+    def milliseconds(name: str, value: float | None) -> int | None:
+        if value is None:
+            return None
+        if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= DEADLINE_SECONDS_MAX:
+            raise InvalidError(f"{name} must be from 0 to {DEADLINE_SECONDS_MAX} seconds, not {value!r}")
+        return math.ceil(value * 1000)
+
+    return milliseconds("expire_after", expire_after), milliseconds("due_after", due_after)
 
 
 def integer(name: str, value: int, least: int = 0, most: int = 2**63 - 1) -> int:

@@ -4,28 +4,30 @@ import asyncio
 import contextlib
 import math
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Self
+from typing import Self, cast
 
 from . import _arguments as check
 from ._arguments import Data
+from ._cache import Cache
 from ._consumer import Consumer, Listener, StartAt, Subscription
 from ._errors import InvalidError, UnavailableError
 from ._groups import Groups
-from ._keys import Condition, Item, Listing, Operation, TxnResult, item, transact
+from ._keys import KV, Condition, Item, Listing, Operation, TxnResult, item, transact
 from ._leaders import Leaders, Lookup
 from ._lease import Lease
 from ._lock import Lock
 from ._login import Login
 from ._lookup import Choice, Location
 from ._member import Member, Tls
-from ._pb.etcd import rpc_pb2 as pb
+from ._offsets import ConsumerOffsets
+from ._pb.placement.v1 import kv_pb2 as pb
+from ._revision import Revision
 from ._runtime import now
 from ._transport import Transport
 from ._watch import Watch
 
-KV = "/etcdserverpb.KV/"
 # Far above the limit for a group. A request that is too large would end the stream of all groups.
 NAME_BYTES_MAX = 1_024
 # Coroutines poll for a first table. Waiting in threads would exhaust the executor during an outage.
@@ -68,23 +70,47 @@ class Client:
 
     def get(self, key: Data) -> Item | None:
         """Reads a key; None if it does not exist."""
-        response = self._transport.call(KV + "Range", pb.RangeRequest(key=check.key(key)), pb.RangeResponse)
-        return next(map(item, response.kvs), None)
+        response = self._transport.call(KV + "Get", pb.GetRequest(key=check.key(key)), pb.GetResponse)
+        return item(response.item) if response.HasField("item") else None
 
-    def put(self, key: Data, value: Data, *, lease: Lease | None = None) -> int:
-        """Writes a key, and returns the revision."""
-        request = Operation.put(key, value, lease=lease)._message.request_put
-        return self._transport.call(KV + "Put", request, pb.PutResponse, at_most_once=True).header.revision
+    def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        lease: Lease | None = None,
+        labels: Mapping[str, str] | None = None,
+        expire_after: float | None = None,
+        due_after: float | None = None,
+    ) -> int:
+        """Replaces a key's value, labels and deadline, and returns the revision.
+
+        The key is deleted after `expire_after` seconds, or gets the label due=true after `due_after` seconds.
+        """
+        put = Operation.put(key, value, lease=lease, labels=labels, expire_after=expire_after, due_after=due_after)
+        return Revision(self._transport.call(KV + "Put", put._message.put, pb.SetResponse, at_most_once=True).revision)
+
+    def set_deadline(
+        self, key: Data, *, expire_after: float | None = None, due_after: float | None = None, never: bool = False
+    ) -> int | None:
+        """Replaces only a key's deadline, and takes the label due off. Returns the revision; None without the key."""
+        request = Operation.set_deadline(key, expire_after=expire_after, due_after=due_after, never=never)._message
+        response = self._transport.call(KV + "SetDeadline", request.set_deadline, pb.SetResponse, at_most_once=True)
+        return Revision(response.revision) if response.written else None
 
     def delete(self, key: Data, *, prefix: bool = False) -> int:
         """Deletes a key, or all with a non-empty prefix, and returns how many there were."""
-        request = Operation.delete(key, prefix=prefix)._message.request_delete_range
-        return self._transport.call(KV + "DeleteRange", request, pb.DeleteRangeResponse, at_most_once=True).deleted
+        return cast(int, self.txn(then=[Operation.delete(key, prefix=prefix)]).results[0])
 
-    def list(self, prefix: Data, *, page_size: int = 1000) -> Listing:
-        """Lists the keys with a prefix, all as of one revision."""
+    def list(self, prefix: Data, *, page_size: int = 1000, label: str | None = None) -> Listing:
+        """Lists the keys with a prefix, all as of one revision, or only those with the label NAME=VALUE."""
         page_size = check.integer("page_size", page_size, 1, 10_000)
-        return Listing(self._transport, check.data("the prefix", prefix), page_size)
+        return Listing(self._transport, check.data("the prefix", prefix), page_size, check.label(label))
+
+    def count(self, prefix: Data, *, label: str | None = None) -> int:
+        """Counts the keys with a prefix, or only those with the label NAME=VALUE."""
+        request = pb.CountRequest(prefix=check.data("the prefix", prefix), label=check.label(label))
+        return self._transport.call(KV + "Count", request, pb.CountResponse).count
 
     def txn(
         self, when: Sequence[Condition] = (), then: Sequence[Operation] = (), otherwise: Sequence[Operation] = ()
@@ -92,14 +118,18 @@ class Client:
         """Atomically runs `then` if all conditions hold, and else `otherwise`."""
         return transact(self._transport, (), when, then, otherwise)
 
-    def watch(self, key: Data, *, prefix: bool = False, after: int | None = None) -> Watch:
-        """Watches a key or prefix for the changes after a revision; by default, after the current one."""
-        first, end = check.key_range(key, prefix)
-        if after is None:
-            # A lagging member's own revision would start the watch in the past.
-            request = pb.RangeRequest(key=first, count_only=True)
-            after = self._transport.call(KV + "Range", request, pb.RangeResponse).header.revision
-        return Watch(self._transport, first, end, check.integer("after", after, 0, 2**63 - 2) + 1)
+    def watch(self, key: Data, *, prefix: bool = False, after: int | None = None, label: str | None = None) -> Watch:
+        """Watches a key or prefix for the changes after a revision; by default, after the current one.
+
+        `after=event.revision` resumes right after that event. If the revision was stored as a plain number, the events
+        of a transaction may repeat. With the label NAME=VALUE, it reports only keys that have it or lose it.
+        """
+        request = pb.WatchRequest(keys=check.selector(key, prefix), label=check.label(label))
+        return Watch(self._transport, request, after if after is None else check.integer("after", after, 0, 2**63 - 2))
+
+    def cache(self, prefix: Data, *, stored: tuple[int, Iterable[Item]] | None = None) -> Cache:
+        """Lists the keys with a prefix, and follows their changes. `stored` is a `snapshot` to continue from."""
+        return Cache(self._transport, check.data("the prefix", prefix), stored)
 
     def lease(self, ttl: float = 10) -> Lease:
         """Grants a lease, which expires `ttl` seconds after this process dies, hangs or is cut off."""
@@ -159,6 +189,10 @@ class Client:
         options = Subscription(start, on_expired, poll_limit, expiry, on_gained, on_lost)
         names = check.texts("groups", groups)
         return Consumer(self._transport, check.cluster(self._cluster), names, name, self._listener, options)
+
+    def consumer_offsets(self, name: str) -> ConsumerOffsets:
+        """The offsets of the consumer group `name` in all groups, to store and read without joining it."""
+        return ConsumerOffsets(self._transport, check.cluster(self._cluster), name)
 
     @property
     def groups(self) -> Groups:

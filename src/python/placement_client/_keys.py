@@ -1,7 +1,7 @@
 """Items, listings and the parts of a transaction."""
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Self
 
 from . import _arguments as check
@@ -9,40 +9,55 @@ from ._arguments import Data
 from ._errors import InvalidError
 from ._lease import Lease
 from ._member import Metadata
-from ._pb.etcd import rpc_pb2 as pb
-from ._pb.etcd.kv_pb2 import KeyValue
-from ._pb.placement.v1 import kv_pb2 as native
+from ._pb.placement.v1 import kv_pb2 as pb
+from ._revision import Revision
 from ._transport import Transport
+
+KV = "/placement.v1.KvService/"
 
 
 @dataclass(frozen=True)
 class Item:
-    """A key at one revision. `version` counts its writes since its creation."""
+    """A key at one revision. `version` counts its writes since its creation.
+
+    `expires_at` and `due_at` are its deadline by the center's clock, in seconds since the Unix epoch.
+    """
 
     key: bytes
     value: bytes
     create_revision: int
     mod_revision: int
     version: int
+    labels: Mapping[str, str] = field(default_factory=dict, hash=False)
+    expires_at: float | None = None
+    due_at: float | None = None
 
 
-def item(found: KeyValue | native.Item) -> Item:
-    return Item(found.key, found.value, found.create_revision, found.mod_revision, found.version)
+def item(found: pb.Item) -> Item:
+    labels = dict(found.labels) if found.labels else {}
+    expires_at, due_at = found.expires_at_ms / 1000 or None, found.due_at_ms / 1000 or None
+    return Item(
+        found.key, found.value, found.create_revision, found.mod_revision, found.version, labels, expires_at, due_at
+    )
 
 
 class Listing:
-    """The keys with a prefix as of `revision`, in order. Iterating fetches one page at a time."""
+    """The keys with a prefix as of `revision`, in order. Iterating fetches one page at a time.
 
-    def __init__(self, transport: Transport, prefix: bytes, page_size: int) -> None:
-        self._transport, self._prefix, self._page_size = transport, prefix, page_size
+    With a label, each page reads the newest revision, and `revision` is that of the first.
+    """
+
+    def __init__(self, transport: Transport, prefix: bytes, page_size: int, label: pb.Label | None = None) -> None:
+        self._transport, self._prefix, self._page_size, self._label = transport, prefix, page_size, label
         self._first = self._page(b"", 0)
-        self.revision: int = self._first.revision
+        self.revision: int = Revision(self._first.revision)
 
-    def _page(self, after: bytes, revision: int) -> native.ListPrefixResponse:
-        request = native.ListPrefixRequest(
-            prefix=self._prefix, limit=self._page_size, after_key=after, revision=revision
-        )
-        return self._transport.call("/placement.v1.KvService/ListPrefix", request, native.ListPrefixResponse)
+    def _page(self, after: bytes, revision: int) -> pb.ListPrefixResponse:
+        if self._label is not None:
+            search = pb.SearchRequest(prefix=self._prefix, limit=self._page_size, after_key=after, label=self._label)
+            return self._transport.call(KV + "Search", search, pb.ListPrefixResponse)
+        request = pb.ListPrefixRequest(prefix=self._prefix, limit=self._page_size, after_key=after, revision=revision)
+        return self._transport.call(KV + "ListPrefix", request, pb.ListPrefixResponse)
 
     def __iter__(self) -> Iterator[Item]:
         page = self._first
@@ -56,11 +71,11 @@ class Listing:
 class Condition:
     """What a transaction checks."""
 
-    _message: pb.Compare
+    _message: pb.TxnCondition
 
     @classmethod
     def exists(cls, key: Data) -> Self:
-        return cls(pb.Compare(key=check.key(key), target="VERSION", result="GREATER", version=0))
+        return cls(pb.TxnCondition(key=check.key(key), comparison="GREATER", version=0))
 
     @classmethod
     def missing(cls, key: Data) -> Self:
@@ -69,35 +84,70 @@ class Condition:
     @classmethod
     def value(cls, key: Data, value: Data) -> Self:
         """The key has this value."""
-        return cls(pb.Compare(key=check.key(key), target="VALUE", value=check.data("the value", value)))
+        return cls(pb.TxnCondition(key=check.key(key), value=check.data("the value", value)))
 
     @classmethod
     def mod_revision(cls, key: Data, revision: int) -> Self:
         """The key was last written in this revision."""
-        return cls(pb.Compare(key=check.key(key), target="MOD", mod_revision=check.integer("revision", revision)))
+        return cls(pb.TxnCondition(key=check.key(key), mod_revision=check.integer("revision", revision)))
+
+    @classmethod
+    def count_below(cls, prefix: Data, count: int, *, label: str | None = None) -> Self:
+        """Fewer than `count` keys have the prefix, and the label NAME=VALUE if one is given."""
+        key, count = check.data("the prefix", prefix), check.integer("count", count)
+        return cls(pb.TxnCondition(key=key, comparison="LESS", count=count, label=check.label(label)))
 
 
 @dataclass(frozen=True)
 class Operation:
     """What a transaction does. The arguments and results are those of the `Client` method of the same name."""
 
-    _message: pb.RequestOp
+    _message: pb.TxnOperation
 
     @classmethod
     def get(cls, key: Data) -> Self:
-        return cls(pb.RequestOp(request_range=pb.RangeRequest(key=check.key(key))))
+        return cls(pb.TxnOperation(get=check.selector(key, False)))
 
     @classmethod
-    def put(cls, key: Data, value: Data, *, lease: Lease | None = None) -> Self:
+    def put(
+        cls,
+        key: Data,
+        value: Data,
+        *,
+        lease: Lease | None = None,
+        labels: Mapping[str, str] | None = None,
+        expire_after: float | None = None,
+        due_after: float | None = None,
+    ) -> Self:
         if not isinstance(lease, Lease | None):
             raise InvalidError(f"lease must come from Client.lease, not be {lease!r}")
-        put = pb.PutRequest(key=check.key(key), value=check.data("the value", value), lease=lease.id if lease else 0)
-        return cls(pb.RequestOp(request_put=put))
+        expire_after_ms, due_after_ms = check.deadline(expire_after, due_after)
+        put = pb.PutRequest(
+            key=check.key(key),
+            value=check.data("the value", value),
+            lease=lease.id if lease else 0,
+            labels=None if labels is None else check.texts_by_name("labels", labels),
+            expire_after_ms=expire_after_ms,
+            due_after_ms=due_after_ms,
+        )
+        return cls(pb.TxnOperation(put=put))
+
+    @classmethod
+    def set_deadline(
+        cls, key: Data, *, expire_after: float | None = None, due_after: float | None = None, never: bool = False
+    ) -> Self:
+        """The transaction is refused if the key does not exist."""
+        expire_after_ms, due_after_ms = check.deadline(expire_after, due_after)
+        if check.boolean("never", never) != (expire_after is None and due_after is None):
+            raise InvalidError("pass exactly one of expire_after, due_after and never=True")
+        request = pb.SetDeadlineRequest(key=check.key(key), expire_after_ms=expire_after_ms, due_after_ms=due_after_ms)
+        if never:
+            request.never = True
+        return cls(pb.TxnOperation(set_deadline=request))
 
     @classmethod
     def delete(cls, key: Data, *, prefix: bool = False) -> Self:
-        first, end = check.key_range(check.key(key), prefix)
-        return cls(pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(key=first, range_end=end)))
+        return cls(pb.TxnOperation(delete=check.selector(check.key(key), prefix)))
 
 
 @dataclass(frozen=True)
@@ -124,16 +174,18 @@ def transact(
             raise InvalidError("when must be a list of Condition, and then and otherwise lists of Operation")
     success = [operation._message for operation in then]
     failure = [operation._message for operation in otherwise]
-    request = pb.TxnRequest(compare=[condition._message for condition in when], success=success, failure=failure)
-    writes = not all(operation.HasField("request_range") for operation in success + failure)
+    request = pb.TxnRequest(conditions=[condition._message for condition in when], success=success, failure=failure)
+    writes = not all(operation.HasField("get") for operation in success + failure)
     fence = fence if writes else ()
-    return txn_result(transport.call("/etcdserverpb.KV/Txn", request, pb.TxnResponse, at_most_once=writes, fence=fence))
+    return txn_result(transport.call(KV + "Txn", request, pb.TxnResponse, at_most_once=writes, fence=fence))
 
 
 def txn_result(response: pb.TxnResponse) -> TxnResult:
-    def result(it: pb.ResponseOp) -> Item | int | None:
-        if it.HasField("response_range"):
-            return next(map(item, it.response_range.kvs), None)
-        return response.header.revision if it.HasField("response_put") else it.response_delete_range.deleted
+    revision = Revision(response.revision)
 
-    return TxnResult(response.succeeded, response.header.revision, [result(it) for it in response.responses])
+    def result(it: pb.TxnResult) -> Item | int | None:
+        if it.HasField("got"):
+            return next(map(item, it.got.items), None)
+        return revision if it.written else it.deleted
+
+    return TxnResult(response.succeeded, revision, [result(it) for it in response.results])

@@ -58,9 +58,18 @@ class Shard:
             check_process(self._process, "under gevent, is_held")
         return self._is_held()
 
-    def put(self, key: check.Data, value: check.Data) -> int:
+    def put(
+        self,
+        key: check.Data,
+        value: check.Data,
+        *,
+        labels: Mapping[str, str] | None = None,
+        expire_after: float | None = None,
+        due_after: float | None = None,
+    ) -> int:
         """Like `Client.put`, but raises `DeposedError` once the next owner may have started."""
-        return self.txn(then=[Operation.put(key, value)]).revision
+        put = Operation.put(key, value, labels=labels, expire_after=expire_after, due_after=due_after)
+        return self.txn(then=[put]).revision
 
     def delete(self, key: check.Data, *, prefix: bool = False) -> int:
         """Like `Client.delete`, but raises `DeposedError` once the next owner may have started."""

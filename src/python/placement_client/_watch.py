@@ -1,15 +1,17 @@
 """Key watches. They fail over without skipping or repeating an event."""
 
 from collections import deque
-from dataclasses import dataclass
+from collections.abc import Mapping
+from dataclasses import dataclass, field
 from typing import Self
 
 from . import _arguments as check
-from ._errors import CompactedError, InvalidError
+from ._changes import Changes
+from ._errors import InvalidError
 from ._fork import check_process
-from ._pb.etcd import rpc_pb2 as pb
-from ._retry import AttemptError, classify_reason
-from ._stream import CHECK_S, Stream
+from ._pb.placement.v1 import kv_pb2 as pb
+from ._revision import Revision, events_seen, partly_seen
+from ._stream import CHECK_S
 from ._transport import Transport
 
 # Beyond this many unread events, flow control holds the rest back on the member.
@@ -18,23 +20,31 @@ BUFFERED_MAX = 128
 
 @dataclass(frozen=True)
 class Event:
-    """A change of one key. `value` is None if it was deleted. The events of a transaction share a revision."""
+    """A change of one key. `value` is None if it was deleted, or has lost the label that is watched.
+
+    The events of a transaction share a revision. `by_deadline` is true if the key has expired or become due.
+    """
 
     key: bytes
     value: bytes | None
     revision: int
+    labels: Mapping[str, str] = field(default_factory=dict, hash=False)
+    by_deadline: bool = False
 
 
-class Watch(Stream[pb.WatchResponse]):
+class Watch(Changes):
     """An iterator of events that waits through outages, and ends when it is closed."""
 
-    _method, _response, _is_bidirectional = "/etcdserverpb.Watch/Watch", pb.WatchResponse, True
-
-    def __init__(self, transport: Transport, key: bytes, range_end: bytes, start: int) -> None:
-        self._resume = pb.WatchCreateRequest(key=key, range_end=range_end, start_revision=start, progress_notify=True)
+    def __init__(self, transport: Transport, request: pb.WatchRequest, after: int | None) -> None:
         self._events: deque[Event] = deque()
         self._is_open = False
-        super().__init__(transport)
+        # The revision in which the watch resumes, and how many of its events it skips.
+        self._repeated, self._seen = 0, 0
+        if after is not None:
+            if after > 0 and (seen := events_seen(after)) is not None:
+                self._repeated, self._seen = after, seen
+            request.after_revision = after - 1 if self._repeated else after
+        super().__init__(transport, request)
         self._wait_until_open(lambda: self._is_open, transport.timeout)
 
     def next(self, timeout: float | None = None) -> Event | None:
@@ -52,30 +62,20 @@ class Watch(Stream[pb.WatchResponse]):
             self._changed.notify_all()
             return self._events.popleft()
 
-    def _request(self) -> pb.WatchRequest:
-        return pb.WatchRequest(create_request=self._resume)
-
     def _handle(self, message: pb.WatchResponse) -> None:
-        first = self._resume.start_revision
-        if message.compact_revision > first:
-            raise CompactedError(f"revisions {first} to {message.compact_revision - 1} are compacted", "OUT_OF_RANGE")
-        if message.canceled:
-            reason = "" if message.compact_revision else message.cancel_reason
-            code = "PERMISSION_DENIED" if "permission denied" in reason else "FAILED_PRECONDITION"
-            raise AttemptError(classify_reason(reason), reason, code)
         self._is_open = True
         while len(self._events) >= BUFFERED_MAX and not self._closed.is_set():
             self._transport.check_open()
             self._changed.wait(CHECK_S)
-        # The header of a creation says nothing about the history that is still to come.
-        if self._closed.is_set() or (message.created and not message.events):
-            return
-        for it in message.events:
-            if it.kv.mod_revision >= first:
-                self._events.append(Event(it.kv.key, it.kv.value if it.type == it.PUT else None, it.kv.mod_revision))
-        # A revision is never split over messages. A message without events reports progress.
-        last = message.events[-1].kv.mod_revision if message.events else message.header.revision
-        self._resume.start_revision = max(first, last + 1)
+        if not self._closed.is_set():
+            super()._handle(message)
+
+    def _add(self, revision: int, events: list[pb.KeyEvent]) -> None:
+        skipped = self._seen if revision == self._repeated else 0
+        for seen, it in enumerate(events[skipped:], skipped + 1):
+            position = Revision(revision) if seen == len(events) else partly_seen(revision, seen)
+            value = it.item.value if it.kind == it.PUT else None
+            self._events.append(Event(it.item.key, value, position, dict(it.item.labels), it.by_deadline))
 
     def __iter__(self) -> Self:
         return self

@@ -2,7 +2,9 @@
 
 mod access;
 mod brokers;
+mod cache;
 mod coordination;
+mod deadlines;
 mod fences;
 mod fleet;
 mod groups;

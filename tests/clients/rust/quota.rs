@@ -16,7 +16,7 @@ mod slow {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn rewrites_are_not_refused_and_a_current_watcher_misses_none() -> Result<()> {
-        let config = "[storage]\nquota_mib = 1\ncompact_before_quota = true".to_owned();
+        let config = "[storage]\nquota_mib = 1".to_owned();
         let cluster = Cluster::start(Plan {
             size: 1,
             config,

@@ -4,9 +4,9 @@ use std::fs;
 
 use anyhow::{Result, ensure};
 use harness::load::LARGE_VALUE_BYTES;
-use harness::{Cluster, Server, cluster, wait};
+use harness::{Cluster, Kind, Options, Server, cluster, wait};
 
-use super::{old_server, wait_until_restart_is_safe};
+use super::{RELEASED_FORMAT, old_server, wait_until_restart_is_safe};
 use crate::format::reaches_base_format;
 use crate::pinned::DEADLINE;
 use crate::requests::{put, read_at};
@@ -90,8 +90,12 @@ fn release_reads_the_blob_files_of_this_build() -> Result<()> {
 
 #[test]
 #[ignore = "needs a released server: make upgrade-test"]
-fn release_opens_a_new_directory() -> Result<()> {
-    let mut server = Server::center()?;
+fn release_opens_a_new_directory_of_its_format() -> Result<()> {
+    let options = Options {
+        config: format!("[storage]\ninitial_format = {RELEASED_FORMAT}"),
+        ..Options::default()
+    };
+    let mut server = Server::start(Kind::Center, options)?;
     let revision = put(&server, "k", "v")?;
     reaches_base_format(&server.data())?;
     server.stop()?;

@@ -1,11 +1,10 @@
-//! Paginated key listing at a single revision.
+//! Paginated key listing: at a single revision, or by a label.
 
-use super::{Item, Read};
+use super::{Item, Read, consistency, label, native_kv};
 use crate::Error;
-use crate::client::{Client, RESPONSE_BYTES_MAX};
+use crate::client::Client;
 use bytes::Bytes;
-use protocol::placement::v1::kv_service_client::KvServiceClient;
-use protocol::placement::v1::{Consistency, ListPrefixRequest};
+use protocol::placement::v1::{Label, ListPrefixRequest, ListPrefixResponse, SearchRequest};
 
 /// Pages of the keys with a prefix, in key order. All pages are read at the same revision, which works until that
 /// revision is compacted.
@@ -27,6 +26,7 @@ pub struct Pages {
     client: Client,
     read: Read,
     request: ListPrefixRequest,
+    label: Option<Label>,
     is_over: bool,
 }
 
@@ -40,6 +40,7 @@ impl Client {
                 prefix: prefix.into(),
                 ..ListPrefixRequest::default()
             },
+            label: None,
             is_over: false,
         }
     }
@@ -57,6 +58,13 @@ impl Pages {
             request,
             ..self
         }
+    }
+
+    /// Lists only the keys that have this label, at a cost that depends on those alone. Each page then reads the newest
+    /// revision, so watch after [`Pages::revision`], which is that of the first.
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Pages {
+        self.label = Some(label(name, value));
+        self
     }
 
     /// Omits the values.
@@ -84,22 +92,11 @@ impl Pages {
         if self.is_over {
             return Ok(None);
         }
-        let read = self.read.at(self.request.revision);
-        let (options, is_local) = read.call_options(self.client.seen());
-        let mut message = self.request.clone();
-        message.set_consistency(if is_local {
-            Consistency::Serializable
-        } else {
-            Consistency::Linearizable
-        });
-        let call = |channel, request| async move {
-            let client = KvServiceClient::new(channel);
-            let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
-            client.list_prefix(request).await
-        };
-        let response = self.client.call(options, message, call).await?;
+        let response = self.read_page().await?;
         self.client.saw(response.revision);
-        self.request.revision = response.revision;
+        if self.request.revision == 0 {
+            self.request.revision = response.revision;
+        }
         match response.items.last() {
             Some(last) if response.more => self.request.after_key = last.key.clone(),
             _ => self.is_over = true,
@@ -108,6 +105,35 @@ impl Pages {
             return Ok(None);
         }
         Ok(Some(response.items.into_iter().map(Item::from).collect()))
+    }
+
+    async fn read_page(&self) -> Result<ListPrefixResponse, Error> {
+        let read = self.read.at(self.request.revision);
+        let (options, is_local) = read.call_options(self.client.seen());
+        let message = ListPrefixRequest {
+            consistency: consistency(is_local),
+            ..self.request.clone()
+        };
+        if self.label.is_none() {
+            let call =
+                |channel, request| async move { native_kv(channel).list_prefix(request).await };
+            return self.client.call(options, message, call).await;
+        }
+        if self.read.revision != 0 {
+            return Err(Error::Invalid(
+                "a list by label reads only the newest revision".to_owned(),
+            ));
+        }
+        let message = SearchRequest {
+            label: self.label.clone(),
+            prefix: message.prefix,
+            limit: message.limit,
+            after_key: message.after_key,
+            consistency: message.consistency,
+            keys_only: message.keys_only,
+        };
+        let call = |channel, request| async move { native_kv(channel).search(request).await };
+        self.client.call(options, message, call).await
     }
 
     /// Collects all pages. Only for lists known to be short.

@@ -1,23 +1,27 @@
 //! Single-key reads and writes. Lists, transactions and the pipeline are in submodules.
 
+mod count;
 mod list;
 mod pipeline;
+mod put;
 mod range;
 mod txn;
 
 pub use list::Pages;
 pub use pipeline::{Pipeline, ResponseFuture};
+pub use put::{Deadline, Put};
 pub use txn::{Condition, Operation, OperationResult, Txn, TxnResult};
-
-pub(crate) use range::prefix_end;
 
 use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
 use crate::{Error, Lease};
 use bytes::Bytes;
 use protocol::etcdserverpb::kv_client::KvClient;
-use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, ResponseHeader};
+use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, ResponseHeader};
 use protocol::mvccpb::KeyValue;
 use protocol::placement::v1 as native;
+use protocol::placement::v1::kv_service_client::KvServiceClient;
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
 use tonic::transport::Channel;
 
 /// A key with its value and revisions.
@@ -34,6 +38,12 @@ pub struct Item {
     pub mod_revision: i64,
     /// The number of writes since the key was created.
     pub version: i64,
+    /// The labels, by name.
+    pub labels: BTreeMap<String, String>,
+    /// When the key is deleted, by the center's clock.
+    pub expires_at: Option<SystemTime>,
+    /// When the key gets the label `due=true`, by the center's clock.
+    pub due_at: Option<SystemTime>,
 }
 
 impl From<KeyValue> for Item {
@@ -44,18 +54,30 @@ impl From<KeyValue> for Item {
             create_revision: kv.create_revision,
             mod_revision: kv.mod_revision,
             version: kv.version,
+            ..Item::default()
         }
     }
 }
 
 impl From<native::Item> for Item {
     fn from(item: native::Item) -> Item {
+        let time = |time_ms: i64| {
+            Some(SystemTime::UNIX_EPOCH + Duration::from_millis(time_ms.unsigned_abs()))
+        };
+        let (expires_at, due_at) = match item.deadline {
+            None => (None, None),
+            Some(native::item::Deadline::ExpiresAtMs(time_ms)) => (time(time_ms), None),
+            Some(native::item::Deadline::DueAtMs(time_ms)) => (None, time(time_ms)),
+        };
         Item {
             key: item.key,
             value: item.value,
             create_revision: item.create_revision,
             mod_revision: item.mod_revision,
             version: item.version,
+            labels: item.labels,
+            expires_at,
+            due_at,
         }
     }
 }
@@ -113,6 +135,30 @@ pub(crate) fn kv(channel: Channel) -> KvClient<Channel> {
     KvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }
 
+pub(crate) fn native_kv(channel: Channel) -> KvServiceClient<Channel> {
+    KvServiceClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
+}
+
+pub(crate) fn label(name: impl Into<String>, value: impl Into<String>) -> native::Label {
+    native::Label {
+        name: name.into(),
+        value: value.into(),
+    }
+}
+
+pub(crate) fn selector(keys: native::key_selector::Keys) -> native::KeySelector {
+    native::KeySelector { keys: Some(keys) }
+}
+
+/// The wire form of whether a read may be served from local state.
+fn consistency(is_local: bool) -> i32 {
+    if is_local {
+        native::Consistency::Serializable.into()
+    } else {
+        native::Consistency::Linearizable.into()
+    }
+}
+
 impl Client {
     /// Records the revision of a response and returns it.
     pub(crate) fn observe_header(&self, header: Option<ResponseHeader>) -> Result<i64, Error> {
@@ -146,24 +192,24 @@ impl Client {
     /// As [`Client::get`].
     pub async fn read(&self, key: impl Into<Bytes>, read: Read) -> Result<Option<Item>, Error> {
         let (options, serializable) = read.call_options(self.seen());
-        let message = RangeRequest {
+        let message = native::GetRequest {
             key: key.into(),
             revision: read.revision,
-            serializable,
-            ..RangeRequest::default()
+            consistency: consistency(serializable),
         };
-        let call = |channel, request| async move { kv(channel).range(request).await };
+        let call = |channel, request| async move { native_kv(channel).get(request).await };
         let response = self.call(options, message, call).await?;
-        self.observe_header(response.header)?;
-        Ok(response.kvs.into_iter().next().map(Item::from))
+        self.saw(response.revision);
+        Ok(response.item.map(Item::from))
     }
 
-    /// Writes a key and returns the revision of the write.
+    /// Writes a key and returns the revision of the write. The key loses its labels and its deadline; see
+    /// [`Client::write`].
     ///
     /// # Errors
     /// [`Error::OutcomeUnknown`] if the write may or may not have been applied.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<i64, Error> {
-        self.write(key.into(), value.into(), 0).await
+        self.put_with_lease(key.into(), value.into(), 0).await
     }
 
     /// Writes a key that is deleted when the lease ends.
@@ -176,10 +222,11 @@ impl Client {
         value: impl Into<Bytes>,
         lease: &Lease,
     ) -> Result<i64, Error> {
-        self.write(key.into(), value.into(), lease.id()).await
+        self.put_with_lease(key.into(), value.into(), lease.id())
+            .await
     }
 
-    async fn write(&self, key: Bytes, value: Bytes, lease: i64) -> Result<i64, Error> {
+    async fn put_with_lease(&self, key: Bytes, value: Bytes, lease: i64) -> Result<i64, Error> {
         let message = PutRequest {
             key,
             value,

@@ -1,12 +1,11 @@
 //! Many operations in flight on one stream: the fastest way to write many keys.
 
-use super::Item;
+use super::{Deadline, Item, Put, Txn, TxnResult, native_kv};
 use crate::Error;
-use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX, refused};
+use crate::client::{CallOptions, Client, refused};
 use crate::members::MemberCursor;
 use crate::retry::{self, RetryDecision};
 use bytes::Bytes;
-use protocol::placement::v1::kv_service_client::KvServiceClient;
 use protocol::placement::v1::operation::Operation as Kind;
 use protocol::placement::v1::operation_result::Result as Reply;
 use protocol::placement::v1::{
@@ -102,11 +101,7 @@ impl Pipeline {
         value: impl Into<Bytes>,
     ) -> Result<ResponseFuture<i64>, Error> {
         let set = set(key.into(), value.into(), None);
-        self.add(set, |reply| match reply {
-            Reply::Set(set) => Some(set.revision),
-            _ => None,
-        })
-        .await
+        self.add(set, revision_of_write).await
     }
 
     /// Writes a key if its modification revision is still `mod_revision`, like [`Client::put_if`].
@@ -120,8 +115,40 @@ impl Pipeline {
         mod_revision: i64,
     ) -> Result<ResponseFuture<Option<i64>>, Error> {
         let set = set(key.into(), value.into(), Some(mod_revision));
-        self.add(set, |reply| match reply {
-            Reply::Set(set) => Some(set.written.then_some(set.revision)),
+        self.add(set, revision_if_written).await
+    }
+
+    /// Like [`Client::write`].
+    ///
+    /// # Errors
+    /// As [`Pipeline::put`].
+    pub async fn write(&self, put: Put) -> Result<ResponseFuture<i64>, Error> {
+        self.add(Kind::Put(put.0), revision_of_write).await
+    }
+
+    /// Like [`Client::set_deadline`].
+    ///
+    /// # Errors
+    /// As [`Pipeline::put`].
+    pub async fn set_deadline(
+        &self,
+        key: impl Into<Bytes>,
+        deadline: Deadline,
+    ) -> Result<ResponseFuture<Option<i64>>, Error> {
+        self.add(
+            Kind::SetDeadline(deadline.for_key(key.into())),
+            revision_if_written,
+        )
+        .await
+    }
+
+    /// Like [`Client::txn`].
+    ///
+    /// # Errors
+    /// As [`Pipeline::put`].
+    pub async fn txn(&self, txn: Txn) -> Result<ResponseFuture<TxnResult>, Error> {
+        self.add(Kind::Txn(txn.0), |reply| match reply {
+            Reply::Txn(txn) => TxnResult::of(txn),
             _ => None,
         })
         .await
@@ -178,6 +205,17 @@ impl Pipeline {
     }
 }
 
+fn revision_of_write(reply: Reply) -> Option<i64> {
+    revision_if_written(reply)?
+}
+
+fn revision_if_written(reply: Reply) -> Option<Option<i64>> {
+    match reply {
+        Reply::Set(set) => Some(set.written.then_some(set.revision)),
+        _ => None,
+    }
+}
+
 fn set(key: Bytes, value: Bytes, expected_mod_revision: Option<i64>) -> Kind {
     Kind::Set(SetRequest {
         key,
@@ -222,9 +260,7 @@ async fn open(client: &Client) -> Result<(MemberCursor, Opened), Error> {
     let call = |channel, request: Request<()>| async move {
         let (messages, outgoing) = mpsc::channel(1);
         let request = request.map(|()| ReceiverStream::new(outgoing));
-        let client = KvServiceClient::new(channel);
-        let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
-        let responses = client.pipeline(request).await?;
+        let responses = native_kv(channel).pipeline(request).await?;
         Ok(responses.map(|responses| (messages, responses)))
     };
     client.call_member(CallOptions::STREAM, (), call).await
@@ -263,7 +299,7 @@ impl InFlight<'_> {
             response,
         }) = job
         {
-            let writes = matches!(operation, Kind::Set(_) | Kind::Delete(_));
+            let writes = !matches!(operation, Kind::Get(_));
             self.waiting.push_back(Waiting { writes, response });
             operations.push(Operation {
                 operation: Some(operation),
@@ -355,6 +391,9 @@ fn revision(reply: &Reply) -> i64 {
         Reply::Get(get) => get.revision,
         Reply::Delete(delete) => delete.revision,
         Reply::Exists(exists) => exists.revision,
+        Reply::Txn(txn) => txn.revision,
+        Reply::Search(page) => page.revision,
+        Reply::Count(count) => count.revision,
         Reply::Error(_) => 0,
     }
 }

@@ -16,7 +16,7 @@ pub(crate) fn of_prefix(prefix: Bytes) -> (Bytes, Bytes) {
 }
 
 /// The first key after all keys with `prefix`, or [`ZERO`] if there is none.
-pub(crate) fn prefix_end(prefix: &[u8]) -> Bytes {
+fn prefix_end(prefix: &[u8]) -> Bytes {
     let Some(last) = prefix.iter().rposition(|byte| *byte != u8::MAX) else {
         return ZERO;
     };

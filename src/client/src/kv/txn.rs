@@ -1,16 +1,14 @@
 //! Transactions: conditions with a success and a failure branch, applied atomically.
 
-use super::{Item, kv, range};
+use super::{Deadline, Item, Put, label, native_kv, selector};
 use crate::broker::ShardWriter;
 use crate::client::{CallOptions, Client};
 use crate::{Error, Lease};
 use bytes::Bytes;
-use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use protocol::etcdserverpb::request_op::Request;
-use protocol::etcdserverpb::response_op::Response;
-use protocol::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, ResponseOp, TxnRequest,
-};
+use protocol::placement::v1::key_selector::Keys;
+use protocol::placement::v1::txn_condition::{Comparison, Operand};
+use protocol::placement::v1::txn_operation::Operation as Kind;
+use protocol::placement::v1::{TxnCondition, TxnOperation, TxnRequest, TxnResponse, txn_result};
 
 /// A transaction builder.
 ///
@@ -30,7 +28,7 @@ use protocol::etcdserverpb::{
 /// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 #[must_use]
-pub struct Txn(TxnRequest);
+pub struct Txn(pub(super) TxnRequest);
 
 impl Txn {
     /// An empty transaction. Without conditions it always succeeds.
@@ -40,7 +38,7 @@ impl Txn {
 
     /// Adds a condition. All conditions must hold.
     pub fn when(mut self, condition: Condition) -> Txn {
-        self.0.compare.push(condition.0);
+        self.0.conditions.push(condition.0);
         self
     }
 
@@ -58,124 +56,122 @@ impl Txn {
 
     /// Whether the transaction is read-only, and so safe to retry.
     pub(crate) fn only_reads(&self) -> bool {
-        let reads =
-            |operation: &RequestOp| matches!(operation.request, Some(Request::RequestRange(_)));
+        let reads = |operation: &TxnOperation| matches!(operation.operation, Some(Kind::Get(_)));
         self.0.success.iter().chain(&self.0.failure).all(reads)
     }
 }
 
-/// A condition on a key.
+/// A condition on a key, or on the number of keys.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Condition(Compare);
+pub struct Condition(TxnCondition);
 
 impl Condition {
-    fn new(key: impl Into<Bytes>, target: CompareTarget, value: TargetUnion) -> Condition {
-        Condition(Compare {
-            result: CompareResult::Equal.into(),
-            target: target.into(),
+    fn new(key: impl Into<Bytes>, comparison: Comparison, operand: Operand) -> Condition {
+        Condition(TxnCondition {
             key: key.into(),
-            target_union: Some(value),
-            range_end: Bytes::new(),
+            comparison: comparison.into(),
+            operand: Some(operand),
+            label: None,
         })
     }
 
     /// The key exists.
     pub fn exists(key: impl Into<Bytes>) -> Condition {
-        let mut condition = Condition::absent(key);
-        condition.0.result = CompareResult::NotEqual.into();
-        condition
+        Condition::new(key, Comparison::NotEqual, Operand::CreateRevision(0))
     }
 
     /// The key does not exist.
     pub fn absent(key: impl Into<Bytes>) -> Condition {
-        Condition::new(key, CompareTarget::Create, TargetUnion::CreateRevision(0))
+        Condition::created_at(key, 0)
     }
 
     /// The key was last modified at this revision; 0 means that it does not exist.
     pub fn unchanged_since(key: impl Into<Bytes>, mod_revision: i64) -> Condition {
-        Condition::new(
-            key,
-            CompareTarget::Mod,
-            TargetUnion::ModRevision(mod_revision),
-        )
+        Condition::new(key, Comparison::Equal, Operand::ModRevision(mod_revision))
     }
 
     /// The key was created at this revision.
     pub fn created_at(key: impl Into<Bytes>, create_revision: i64) -> Condition {
-        let value = TargetUnion::CreateRevision(create_revision);
-        Condition::new(key, CompareTarget::Create, value)
+        Condition::new(
+            key,
+            Comparison::Equal,
+            Operand::CreateRevision(create_revision),
+        )
     }
 
     /// The key has this value.
     pub fn value_is(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Condition {
-        Condition::new(key, CompareTarget::Value, TargetUnion::Value(value.into()))
+        Condition::new(key, Comparison::Equal, Operand::Value(value.into()))
+    }
+
+    /// Fewer than `keys` keys start with `prefix`, as for a tenant's quota.
+    pub fn count_below(prefix: impl Into<Bytes>, keys: u64) -> Condition {
+        Condition::new(prefix, Comparison::Less, Operand::Count(keys))
+    }
+
+    /// Like [`Condition::count_below`], for the keys that have this label. The `keys` of all such conditions in a
+    /// transaction may add up to 100,000.
+    pub fn count_labeled_below(
+        prefix: impl Into<Bytes>,
+        name: impl Into<String>,
+        value: impl Into<String>,
+        keys: u64,
+    ) -> Condition {
+        let mut condition = Condition::count_below(prefix, keys);
+        condition.0.label = Some(label(name, value));
+        condition
     }
 }
 
 /// An operation in a transaction.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Operation(RequestOp);
+pub struct Operation(TxnOperation);
 
 impl Operation {
-    fn new(request: Request) -> Operation {
-        Operation(RequestOp {
-            request: Some(request),
+    fn new(kind: Kind) -> Operation {
+        Operation(TxnOperation {
+            operation: Some(kind),
         })
     }
 
     /// Writes a key.
     pub fn put(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Operation {
-        Operation::new(Request::RequestPut(PutRequest {
-            key: key.into(),
-            value: value.into(),
-            ..PutRequest::default()
-        }))
+        Operation::write(Put::new(key, value))
     }
 
     /// Writes a key that is deleted when the lease ends.
     pub fn put_leased(key: impl Into<Bytes>, value: impl Into<Bytes>, lease: &Lease) -> Operation {
-        Operation::new(Request::RequestPut(PutRequest {
-            key: key.into(),
-            value: value.into(),
-            lease: lease.id(),
-            ..PutRequest::default()
-        }))
+        Operation::write(Put::new(key, value).lease(lease))
+    }
+
+    /// Writes a key with its labels and its deadline.
+    pub fn write(put: Put) -> Operation {
+        Operation::new(Kind::Put(put.0))
+    }
+
+    /// Like [`Client::set_deadline`], but the transaction is refused if the key does not exist.
+    pub fn set_deadline(key: impl Into<Bytes>, deadline: Deadline) -> Operation {
+        Operation::new(Kind::SetDeadline(deadline.for_key(key.into())))
     }
 
     /// Reads a key.
     pub fn get(key: impl Into<Bytes>) -> Operation {
-        Operation::new(Request::RequestRange(RangeRequest {
-            key: key.into(),
-            ..RangeRequest::default()
-        }))
+        Operation::new(Kind::Get(selector(Keys::Key(key.into()))))
     }
 
     /// Reads all keys that start with `prefix`. Only for lists that are known to be short.
     pub fn list(prefix: impl Into<Bytes>) -> Operation {
-        let (key, range_end) = range::of_prefix(prefix.into());
-        Operation::new(Request::RequestRange(RangeRequest {
-            key,
-            range_end,
-            ..RangeRequest::default()
-        }))
+        Operation::new(Kind::Get(selector(Keys::Prefix(prefix.into()))))
     }
 
     /// Deletes a key.
     pub fn delete(key: impl Into<Bytes>) -> Operation {
-        Operation::new(Request::RequestDeleteRange(DeleteRangeRequest {
-            key: key.into(),
-            ..DeleteRangeRequest::default()
-        }))
+        Operation::new(Kind::Delete(selector(Keys::Key(key.into()))))
     }
 
     /// Deletes all keys that start with `prefix`.
     pub fn delete_prefix(prefix: impl Into<Bytes>) -> Operation {
-        let (key, range_end) = range::of_prefix(prefix.into());
-        Operation::new(Request::RequestDeleteRange(DeleteRangeRequest {
-            key,
-            range_end,
-            ..DeleteRangeRequest::default()
-        }))
+        Operation::new(Kind::Delete(selector(Keys::Prefix(prefix.into()))))
     }
 }
 
@@ -226,28 +222,30 @@ impl Client {
             if let Some(writer) = writer {
                 writer.fence(request.metadata_mut())?;
             }
-            kv(channel).txn(request).await
+            native_kv(channel).txn(request).await
         };
         let response = self.call(options, txn.0, call).await?;
-        let answers = response.responses.into_iter().map(read);
-        Ok(TxnResult {
-            revision: self.observe_header(response.header)?,
-            succeeded: response.succeeded,
-            answers: answers.collect::<Result<_, Error>>()?,
-        })
+        self.saw(response.revision);
+        TxnResult::of(response).ok_or_else(|| Error::missing_field("operation result"))
     }
 }
 
-fn read(operation: ResponseOp) -> Result<OperationResult, Error> {
-    match operation.response {
-        Some(Response::ResponsePut(_)) => Ok(OperationResult::Put),
-        Some(Response::ResponseRange(range)) => Ok(OperationResult::Got(
-            range.kvs.into_iter().map(Item::from).collect(),
-        )),
-        Some(Response::ResponseDeleteRange(delete)) => Ok(OperationResult::Deleted(
-            u64::try_from(delete.deleted).unwrap_or(0),
-        )),
-        Some(Response::ResponseTxn(_)) | None => Err(Error::missing_field("operation result")),
+impl TxnResult {
+    pub(super) fn of(response: TxnResponse) -> Option<TxnResult> {
+        let answers = response.results.into_iter().map(|it| {
+            Some(match it.result? {
+                txn_result::Result::Written(_) => OperationResult::Put,
+                txn_result::Result::Got(got) => {
+                    OperationResult::Got(got.items.into_iter().map(Item::from).collect())
+                }
+                txn_result::Result::Deleted(keys) => OperationResult::Deleted(keys),
+            })
+        });
+        Some(TxnResult {
+            revision: response.revision,
+            succeeded: response.succeeded,
+            answers: answers.collect::<Option<_>>()?,
+        })
     }
 }
 
@@ -271,10 +269,10 @@ mod tests {
     #[test]
     fn conditions_map_to_compares() {
         let Condition(exists) = Condition::exists("a");
-        assert_eq!(exists.result(), CompareResult::NotEqual);
-        assert_eq!(exists.target_union, Some(TargetUnion::CreateRevision(0)));
+        assert_eq!(exists.comparison(), Comparison::NotEqual);
+        assert_eq!(exists.operand, Some(Operand::CreateRevision(0)));
         let Condition(unchanged) = Condition::unchanged_since("a", 7);
-        assert_eq!(unchanged.target(), CompareTarget::Mod);
-        assert_eq!(unchanged.target_union, Some(TargetUnion::ModRevision(7)));
+        assert_eq!(unchanged.comparison(), Comparison::Equal);
+        assert_eq!(unchanged.operand, Some(Operand::ModRevision(7)));
     }
 }

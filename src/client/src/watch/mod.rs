@@ -3,75 +3,75 @@
 mod position;
 
 use crate::backoff::Backoff;
-use crate::client::{CallOptions, Client, RESPONSE_BYTES_MAX};
-use crate::kv::prefix_end;
+use crate::client::{CallOptions, Client};
+use crate::kv::{label, native_kv, selector};
 use crate::members::MemberCursor;
 use crate::retry::{RetryDecision, classify};
 use crate::{Error, Item};
 use bytes::Bytes;
 use position::Position;
-use protocol::WatchResponse;
-use protocol::etcdserverpb::watch_client::WatchClient;
-use protocol::etcdserverpb::watch_create_request::FilterType;
-use protocol::etcdserverpb::watch_request::RequestUnion;
-use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use protocol::placement::v1::key_selector::Keys;
+use protocol::placement::v1::{WatchRequest, WatchResponse};
+use std::time::Duration;
 use tokio::time::sleep;
-use tokio_stream::{StreamExt, once, pending};
-use tonic::{Request, Status, Streaming};
+use tonic::{Status, Streaming};
 
 /// What to watch.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
-pub struct Watch(WatchCreateRequest);
+pub struct Watch(WatchRequest);
 
 impl Watch {
+    fn new(keys: Keys) -> Watch {
+        Watch(WatchRequest {
+            keys: Some(selector(keys)),
+            ..WatchRequest::default()
+        })
+    }
+
     /// One key.
     pub fn key(key: impl Into<Bytes>) -> Watch {
-        Watch(WatchCreateRequest {
-            key: key.into(),
-            // Progress notifications advance the resume point of an idle watch.
-            progress_notify: true,
-            ..WatchCreateRequest::default()
-        })
+        Watch::new(Keys::Key(key.into()))
     }
 
     /// All keys that start with `prefix`; every key, if it is empty.
     pub fn prefix(prefix: impl Into<Bytes>) -> Watch {
-        let prefix = prefix.into();
-        let range_end = prefix_end(&prefix);
-        let first = if prefix.is_empty() {
-            Bytes::from_static(b"\0")
-        } else {
-            prefix
-        };
-        let Watch(request) = Watch::key(first);
-        Watch(WatchCreateRequest {
-            range_end,
-            ..request
-        })
+        Watch::new(Keys::Prefix(prefix.into()))
+    }
+
+    /// Reports only the keys that have this label, and with [`Change::Unlabeled`] those that lose it.
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Watch {
+        self.0.label = Some(label(name, value));
+        self
     }
 
     /// Starts at this revision. By default a watch reports changes made after it was opened.
     pub fn from(mut self, revision: i64) -> Watch {
-        self.0.start_revision = revision;
+        self.0.after_revision = (revision > 0).then(|| revision - 1);
         self
     }
 
     /// Includes each key's previous value, unless that is compacted.
     pub fn with_previous(mut self) -> Watch {
-        self.0.prev_kv = true;
+        self.0.with_previous = true;
         self
     }
 
     /// Reports only puts.
     pub fn only_puts(mut self) -> Watch {
-        self.0.filters = vec![FilterType::Nodelete.into()];
+        (self.0.omit_puts, self.0.omit_deletes) = (false, true);
         self
     }
 
-    /// Reports only deletions.
+    /// Reports only deletions, and the loss of [`Watch::label`].
     pub fn only_deletes(mut self) -> Watch {
-        self.0.filters = vec![FilterType::Noput.into()];
+        (self.0.omit_puts, self.0.omit_deletes) = (true, false);
+        self
+    }
+
+    /// Has the center respond at least this often.
+    pub(crate) fn progress_every(mut self, interval: Duration) -> Watch {
+        self.0.progress_interval_ms = interval.as_millis() as u32;
         self
     }
 }
@@ -115,13 +115,20 @@ pub enum Change {
         /// The previous state, with [`Watch::with_previous`].
         previous: Option<Item>,
     },
+    /// The key was written without [`Watch::label`], which it had before.
+    Unlabeled {
+        /// The new state.
+        item: Item,
+        /// The previous state, with [`Watch::with_previous`].
+        previous: Option<Item>,
+    },
 }
 
 impl Change {
     /// The key that has changed.
     pub fn key(&self) -> &Bytes {
         match self {
-            Change::Put { item, .. } => &item.key,
+            Change::Put { item, .. } | Change::Unlabeled { item, .. } => &item.key,
             Change::Delete { key, .. } => key,
         }
     }
@@ -146,7 +153,7 @@ impl Change {
 #[derive(Debug)]
 pub struct Watcher {
     client: Client,
-    request: WatchCreateRequest,
+    request: WatchRequest,
     position: Position,
     stream: Option<Stream>,
     backoff: Backoff,
@@ -163,7 +170,7 @@ impl Client {
     pub async fn watch(&self, Watch(request): Watch) -> Result<Watcher, Error> {
         let mut watcher = Watcher {
             client: self.clone(),
-            position: Position::new(request.start_revision),
+            position: Position::new(request.after_revision),
             request,
             stream: None,
             backoff: Backoff::new(self.members()),
@@ -211,33 +218,53 @@ impl Watcher {
         self.position.revision()
     }
 
-    /// Receives one message, or opens a stream if there is none.
-    async fn step(&mut self) -> Result<(), Error> {
-        let Some((cursor, stream)) = &mut self.stream else {
+    /// Whether the changes that [`Watcher::next`] has returned last are keys that have expired or become due.
+    pub fn by_deadline(&self) -> bool {
+        self.position.by_deadline()
+    }
+
+    /// The next event that is buffered.
+    pub(crate) fn buffered(&mut self) -> Option<WatchEvent> {
+        self.position.next()
+    }
+
+    /// Whether the center has not reached the revision after which this watch continues.
+    pub(crate) fn is_ahead(&self) -> bool {
+        self.position.is_ahead()
+    }
+
+    pub(crate) fn has_stream(&self) -> bool {
+        self.stream.is_some()
+    }
+
+    /// Leaves the member that serves the stream.
+    pub(crate) fn leave(&mut self) {
+        if let Some((cursor, _)) = self.stream.take() {
+            self.client.advance(cursor);
+        }
+    }
+
+    /// Receives one message, or opens a stream if there is none. Returns whether a message has come. Cancel safe.
+    pub(crate) async fn step(&mut self) -> Result<bool, Error> {
+        let Some((_, stream)) = &mut self.stream else {
             self.stream = self.open().await?;
-            return Ok(());
+            self.position.restart();
+            return Ok(false);
         };
         let end = match stream.message().await {
-            Ok(Some(message)) => match self.position.take(message) {
-                Ok(()) => {
-                    self.backoff.reset();
-                    return Ok(());
-                }
-                Err(position::End::Refused(reason)) => {
+            Ok(Some(message)) => {
+                if message.compacted_revision > 0 {
                     self.stream = None;
-                    return Err(Error::Refused {
-                        code: tonic::Code::FailedPrecondition,
-                        message: reason,
-                    });
                 }
-                Err(position::End::Retry) => None,
-            },
+                self.position.take(message);
+                self.backoff.reset();
+                return Ok(true);
+            }
             Ok(None) => None,
             Err(status) => Some(status),
         };
-        self.client.advance(*cursor);
-        self.stream = None;
-        self.pause(end).await
+        self.leave();
+        self.pause(end).await.map(|()| false)
     }
 
     async fn pause(&mut self, end: Option<Status>) -> Result<(), Error> {
@@ -253,23 +280,16 @@ impl Watcher {
 
     /// Opens a stream that resumes where the last one ended; `None` if no member is available.
     async fn open(&self) -> Result<Option<Stream>, Error> {
-        let create = WatchCreateRequest {
-            start_revision: self.position.first(),
+        let message = WatchRequest {
+            after_revision: self.position.after(),
             ..self.request.clone()
         };
-        let message = WatchRequest {
-            request_union: Some(RequestUnion::CreateRequest(create)),
-        };
-        let call = |channel, request: Request<WatchRequest>| async move {
-            // Keep the request stream open while responses are read.
-            let requests = request.map(|create| once(create).chain(pending()));
-            let client = WatchClient::new(channel);
-            let mut client = client.max_decoding_message_size(RESPONSE_BYTES_MAX);
-            client.watch(requests).await
-        };
-        // A lagging member would start with changes that this client has already seen.
-        let options = CallOptions::STREAM.since(self.client.seen());
-        match self.client.call_member(options, message, call).await {
+        let call = |channel, request| async move { native_kv(channel).watch(request).await };
+        match self
+            .client
+            .call_member(CallOptions::STREAM, message, call)
+            .await
+        {
             Ok(stream) => Ok(Some(stream)),
             Err(error) if error.may_retry() && self.position.is_open() => Ok(None),
             Err(error) => Err(error),
@@ -284,11 +304,11 @@ mod tests {
     #[tokio::test]
     async fn reads_are_at_least_as_new_as_watch_events() {
         let client = Client::new(["127.0.0.1:1"]).expect("valid");
-        let mut position = Position::new(7);
-        position.take(position::puts(&[7, 9])).expect("served");
+        let mut position = Position::new(Some(6));
+        position.take(position::puts(&[7, 9], 9));
         let mut watcher = Watcher {
             client: client.clone(),
-            request: WatchCreateRequest::default(),
+            request: WatchRequest::default(),
             position,
             stream: None,
             backoff: Backoff::new(1),

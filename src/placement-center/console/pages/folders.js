@@ -19,12 +19,13 @@ const LAST = '%FF%FF%FF%FF';
  * `next` is for the pager.
  */
 export async function folders(visit) {
-    const { prefix = '' } = visit.values;
+    const { prefix = '', label } = visit.values;
+    const search = label ? `&label=${encodeURIComponent(label)}` : '';
     const rows = new Map();
     let { after = '' } = visit.values;
     for (let asked = 0; asked < QUESTIONS_MAX; asked += 1) {
         const wanted = `keys_only=true&limit=${ASKED}&prefix=${encodeURIComponent(prefix)}&after=${after}`;
-        const { items, more } = await visit.get(`/v1/kv?${wanted}`);
+        const { items, more } = await visit.get(`/v1/kv?${wanted}${search}`);
         for (const item of items) {
             const folder = folderOf(item, prefix);
             const key = folder ?? item.key_base64;

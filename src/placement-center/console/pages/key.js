@@ -9,6 +9,7 @@ import { editing } from '../form.js';
 import { owner } from '../links.js';
 import { button, facts, mark } from '../parts.js';
 import { bytes, count } from '../words.js';
+import { DEADLINE_FIELDS, LABELS_FIELD, deadlineOf, labelsOf, parametersOf } from './attributes.js';
 import { versions } from './versions.js';
 
 /** Bytes of a value that are shown and can be edited. */
@@ -35,7 +36,10 @@ export function about(told, past, visit) {
                     ['Version', count(item.version), ' ', revision && mark('old', 'warn')],
                     ['Created at revision', count(item.create_revision)],
                     ['Modified at revision', count(item.mod_revision)],
-                    ['Lease', item.lease ? owner(item) : 'none, never expires'],
+                    deadlineOf(item)
+                        ? ['Deadline', deadlineOf(item)]
+                        : ['Lease', item.lease ? owner(item) : 'none, never expires'],
+                    ['Labels', item.labels ? labelsOf(item).map((label) => [h('code', null, label), ' ']) : 'none'],
                 ]),
                 h(
                     'pre',
@@ -67,9 +71,20 @@ function changes(item, visit) {
         run: () => explained(change('DELETE', `/v1/kv/${escaped(key)}`, undefined, condition)),
         goOn: () => visit.set({ key: undefined }),
     };
+    const timing = {
+        title: 'Set the deadline',
+        text: [h('p', null, h('code', null, legible(item))), 'Leave both fields empty to remove the deadline.'],
+        fields: DEADLINE_FIELDS,
+        confirm: 'Save',
+        run(entered) {
+            const wanted = parametersOf(entered).join('&') || 'never=true';
+            return explained(change('PATCH', `/v1/kv/${escaped(key)}?${wanted}`, undefined, condition));
+        },
+    };
     const canEdit = item.value !== undefined && item.value.length <= SHOWN;
     return [
         canEdit && act('Edit', writing(visit, key, item), written, editing(item.value)),
+        !item.lease && act('Deadline', timing, written),
         act('Delete', removal, 'The key was deleted.', { kind: 'danger' }),
     ];
 }
@@ -85,11 +100,15 @@ export function writing(visit, named, item) {
     return {
         title: item ? 'Edit value' : 'New key',
         text: item && h('p', null, h('code', null, legible(item))),
-        fields: item ? [value] : [{ name: 'key', label: 'Key', value: named, required: true }, value],
+        fields: item
+            ? [value]
+            : [{ name: 'key', label: 'Key', value: named, required: true }, value, LABELS_FIELD, ...DEADLINE_FIELDS],
         confirm: item ? 'Save' : 'Create',
-        async run({ key = named, value: text }) {
-            // A put without the lease would detach the key from it.
-            const url = `/v1/kv/${escaped(key)}${query({ lease: item?.lease })}`;
+        async run({ key = named, value: text, ...entered }) {
+            // A plain put would take the labels, the deadline and the lease off. `only_value` needs data format 6.
+            const kept = item?.labels || (item && deadlineOf(item)) ? { only_value: true } : { lease: item?.lease };
+            const added = parametersOf(entered).join('&');
+            const url = `/v1/kv/${escaped(key)}${added ? `?${added}` : query(kept)}`;
             return { key, ...(await explained(write(url, text, condition))) };
         },
         goOn: ({ key }) => visit.set({ key, revision: undefined }),

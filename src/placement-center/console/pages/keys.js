@@ -4,11 +4,12 @@ import { escaped, legible, name } from '../bytes.js';
 import { query } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
-import { beginning, filter } from '../form.js';
+import { beginning, field, filter } from '../form.js';
 import { pager } from '../pager.js';
 import { link, mark } from '../parts.js';
 import { table } from '../table.js';
 import { count, plural } from '../words.js';
+import { deadlineOf, labelsOf } from './attributes.js';
 import { folders } from './folders.js';
 import { about, writing, written } from './key.js';
 import { loadVersions } from './versions.js';
@@ -27,10 +28,14 @@ export default {
     },
 
     view({ page, item, past }, visit) {
-        const { prefix = '' } = visit.values;
+        const { prefix = '', label = '' } = visit.values;
         const add = acting(visit)('New key', writing(visit, prefix), written, { kind: 'primary' });
+        const labeled = field('Label', label, (value) => visit.filter({ label: value }), {
+            placeholder: 'NAME=VALUE',
+            pattern: '[^=]+=.*',
+        });
         return [
-            filter(beginning(visit), add),
+            filter(beginning(visit), labeled, add),
             item && about(item, past, visit),
             prefix && crumbs(prefix, visit),
             list(page, prefix, visit),
@@ -46,7 +51,9 @@ function onlySome(error) {
 }
 
 function list({ rows, refused }, prefix, visit) {
-    const none = prefix ? 'No keys match this prefix.' : 'There are no keys.';
+    const unlabeled = visit.values.label && 'No keys have this prefix and this label.';
+    const none = unlabeled || (prefix ? 'No keys match this prefix.' : 'There are no keys.');
+    const marks = (item) => [item.lease && 'leased', deadlineOf(item), ...labelsOf(item)].filter(Boolean);
     const open = ({ folder, item }) => {
         if (folder) return h('a', { href: visit.at({ prefix: folder, after: undefined }), class: 'key' }, folder);
         return h('a', { href: visit.at({ key: name(item), revision: undefined }), class: 'key' }, legible(item));
@@ -63,7 +70,7 @@ function list({ rows, refused }, prefix, visit) {
         none: refused ? 'You may not read all of these keys. Enter a longer prefix.' : none,
         chosen: ({ item }) => item && name(item) === visit.values.key,
         columns: [
-            { name: 'Key', cell: (row) => [open(row), row.item?.lease && [' ', mark('leased')]] },
+            { name: 'Key', cell: (row) => [open(row), row.item && marks(row.item).map((it) => [' ', mark(it)])] },
             { name: 'Version', align: 'number', cell: inside },
             { name: 'Revision', align: 'number', cell: ({ item }) => item && count(item.mod_revision) },
         ],

@@ -140,6 +140,8 @@ fn start_group(
     if handle.status().voters != [handle.status().node_id] {
         // The probes of the other members report it.
         handle.set_cluster_time(None);
+        // The log of a restored state is empty, and its first leader would otherwise take its own clock.
+        handle.set_earliest_time(published.kv.deadlines.since_ms());
     }
     let vital = handle.with_priority(Priority::Vital);
     let leases = Leases::new(vital.clone(), Arc::clone(&published.leases), election);

@@ -135,12 +135,15 @@ async fn probe(raft: &Raft, member: u64) -> Option<(Reading, Duration)> {
         .copied()
         .map(u64::from_be_bytes);
     let wall_ms = times.next()?;
-    // Only a leader adds its log time.
+    // Only a leader adds its log time, and the end of the last outage.
     if let Some(time_ms) = times
         .next()
         .filter(|_| raft.handle.status().leader == Some(member))
     {
         raft.handle.set_leader_time(time_ms);
+        if let Some(returned_ms) = times.next() {
+            raft.published.kv.deadlines.adopt(time_ms, returned_ms);
+        }
     }
     let reading = Reading {
         wall_ms,

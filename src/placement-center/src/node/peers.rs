@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 pub(super) struct MemberHost {
     pub(super) handle: Handle<Reply>,
     pub(super) members: Arc<members::MembersReader>,
+    pub(super) keys: Arc<state_machine::kv::KvReader>,
     pub(super) cluster: Arc<Cluster>,
     pub(super) responder: Arc<Responder>,
     pub(super) leases: Arc<Leases>,
@@ -45,6 +46,7 @@ impl MemberHost {
         MemberHost {
             handle: opened.handle.clone(),
             members: Arc::clone(&opened.published.members),
+            keys: Arc::clone(&opened.published.kv),
             cluster: Arc::clone(cluster),
             responder: Arc::clone(responder),
             leases: Arc::clone(&opened.leases),
@@ -176,8 +178,12 @@ impl Host for MemberHost {
             }
             Some(&CLOCK) => {
                 let leads = self.handle.status().role == consensus::Role::Leader;
-                let log_time = leads.then(|| self.handle.time_ms());
-                let times = std::iter::once(self.handle.wall_ms()).chain(log_time);
+                let log_times = (leads && self.handle.is_time_known()).then(|| {
+                    let now_ms = self.handle.time_ms();
+                    [now_ms, self.keys.deadlines.returned_ms(now_ms)]
+                });
+                let times =
+                    std::iter::once(self.handle.wall_ms()).chain(log_times.into_iter().flatten());
                 Box::pin(std::future::ready(
                     times.flat_map(u64::to_be_bytes).collect(),
                 ))

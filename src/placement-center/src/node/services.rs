@@ -79,6 +79,8 @@ impl Services {
         let kv = Arc::new(KvService {
             raft: raft(),
             leases: Arc::clone(&lease),
+            gate: Arc::clone(&members.gate),
+            watches: parts.watches.clone(),
         });
         let placement = Arc::new(Placement {
             raft: raft(),

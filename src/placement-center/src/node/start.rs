@@ -29,6 +29,7 @@ use frontend::audit::AuditLog;
 use frontend::auth::jwt::Jwt;
 use frontend::auth::marks::mark_revocations;
 use frontend::kv::compaction::compact;
+use frontend::kv::expiry::Expiry;
 use frontend::kv::http::no_key;
 use frontend::memory::{Budget, evict_slow_clients};
 use frontend::raft::peers::Requester;
@@ -146,7 +147,7 @@ fn serve(
     let (stop, cut) = (CancellationToken::new(), CancellationToken::new());
     let requester = cluster.requester.clone();
     let mut tasks = Tasks::default();
-    start_compaction(&config, &opened, &mut tasks, &stop);
+    start_store_tasks(&config, &opened, &mut tasks, &stop);
     let watches = start_watches(&config, &opened, &mut tasks, &stop);
     cluster.watches.get_or_init(|| watches.clone());
     let raft = Arc::new(raft(&config, &opened, &cluster, &record, &cut));
@@ -347,10 +348,22 @@ fn raft(
     }
 }
 
-/// Starts auto-compaction.
-fn start_compaction(config: &Config, opened: &Opened, tasks: &mut Tasks, stop: &CancellationToken) {
+/// Starts auto-compaction, and the task that acts on the deadlines of keys.
+fn start_store_tasks(
+    config: &Config,
+    opened: &Opened,
+    tasks: &mut Tasks,
+    stop: &CancellationToken,
+) {
     let published = Arc::clone(&opened.published.kv);
     let handle = opened.handle.with_priority(Priority::Vital);
+    let expiry = Expiry {
+        handle: handle.clone(),
+        state: opened.state.clone(),
+        published: Arc::clone(&published),
+        grace: config.storage.deadline_grace,
+    };
+    tasks.spawn("key deadlines", expiry.run(stop.clone()));
     let storage = config.storage.clone();
     tasks.spawn(
         "compaction",

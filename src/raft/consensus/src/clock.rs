@@ -3,6 +3,7 @@
 
 use crate::log_time::{ClockReading, LogTime, Reference};
 use parking_lot::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::time::{Interval, MissedTickBehavior};
 
@@ -37,6 +38,7 @@ impl Stopwatch {
 pub(crate) struct LogClock {
     started: Stopwatch,
     time: Mutex<LogTime>,
+    is_known: AtomicBool,
 }
 
 impl LogClock {
@@ -44,12 +46,26 @@ impl LogClock {
         LogClock {
             started: Stopwatch::start(),
             time: Mutex::default(),
+            is_known: AtomicBool::new(false),
         }
     }
 
     /// See [`LogTime::now_ms`].
     pub(crate) fn now_ms(&self) -> u64 {
         self.with(|time, now| time.now_ms(now))
+    }
+
+    /// See [`LogTime::is_known`]. Once that holds, this reads no clock.
+    pub(crate) fn is_known(&self) -> bool {
+        if !self.is_known.load(Relaxed) && self.with(LogTime::is_known) {
+            self.is_known.store(true, Relaxed);
+        }
+        self.is_known.load(Relaxed)
+    }
+
+    /// See [`LogTime::raise`].
+    pub(crate) fn raise(&self, time_ms: u64) {
+        self.time.lock().raise(time_ms);
     }
 
     /// See [`LogTime::follow`].

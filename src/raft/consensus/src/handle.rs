@@ -338,6 +338,17 @@ impl<R: Send + 'static> Handle<R> {
         self.shared.log_clock.now_ms()
     }
 
+    /// Whether log time includes the time for which this member was down. Until then it may jump forward, so a deadline
+    /// that is based on it would be cut short.
+    pub fn is_time_known(&self) -> bool {
+        self.shared.log_clock.is_known()
+    }
+
+    /// Makes log time continue from at least `time_ms`. For a restored state, whose log is empty.
+    pub fn set_earliest_time(&self, time_ms: u64) {
+        self.shared.log_clock.raise(time_ms);
+    }
+
     /// Makes log time follow the cluster's clock instead of this machine's, which may be wrong. `wall_ms` is the time
     /// that a majority of the voters' wall clocks have reached now; `None` until that is known.
     pub fn set_cluster_time(&self, wall_ms: Option<u64>) {

@@ -63,7 +63,8 @@ impl LogTime {
             Some(wall) if !self.is_set || even < UNSET_BEFORE => even.max(wall),
             Some(wall) => wall.clamp(even - slew, even.saturating_add(slew)),
         };
-        self.is_set |= reference.is_some();
+        // The first leader's own clock may be behind that of the cluster.
+        self.is_set |= reference.is_some() && !matches!(self.reference, Reference::Awaited);
         self.at += elapsed;
         // The last timestamp that a follower has seen may be old.
         let time = if self.is_set || self.leads {
@@ -72,6 +73,17 @@ impl LogTime {
             self.time.max(now.wall)
         };
         u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// Whether the time since the last start has been added, so that log time jumps no more.
+    pub(crate) fn is_known(&mut self, now: ClockReading) -> bool {
+        self.now_ms(now);
+        self.is_set
+    }
+
+    /// Continues from at least `time_ms`, which an earlier log has reached.
+    pub(crate) fn raise(&mut self, time_ms: u64) {
+        self.time = self.time.max(Duration::from_millis(time_ms));
     }
 
     /// Takes over the running leader's time, which already accounts for the time that this member was down.
@@ -85,7 +97,7 @@ impl LogTime {
     /// Updates from the log's newest timestamp, and from whether this member is the leader.
     pub(crate) fn follow(&mut self, stamp_ms: u64, leads: bool, now: ClockReading) {
         self.now_ms(now);
-        self.time = self.time.max(Duration::from_millis(stamp_ms));
+        self.raise(stamp_ms);
         self.leads = leads;
     }
 }
@@ -170,6 +182,24 @@ mod tests {
         assert_eq!(time.now_ms(moment(START + DAY, 0)), START);
         time.reference = Reference::Reported(moment(START + DAY, 0));
         assert_eq!(time.now_ms(moment(START + DAY, 0)), START);
+    }
+
+    #[test]
+    fn first_leader_with_a_late_clock_catches_up_before_its_time_is_known() {
+        let mut time = following(Reference::Awaited);
+        time.follow(0, true, moment(START - DAY, 0));
+        assert!(!time.is_known(moment(START - DAY, 0)));
+        time.reference = Reference::Reported(moment(START, 0));
+        assert!(time.is_known(moment(START - DAY, 0)));
+        assert_eq!(time.now_ms(moment(START - DAY, 0)), START);
+    }
+
+    #[test]
+    fn leader_of_a_restored_state_ignores_its_own_early_clock() {
+        let mut time = following(Reference::Awaited);
+        time.raise(START - DAY);
+        time.follow(0, true, moment(START + DAY, 0));
+        assert_eq!(time.now_ms(moment(START + DAY, 0)), START - DAY);
     }
 
     #[test]

@@ -86,6 +86,12 @@ pub trait StateMachine: Send + 'static {
     fn housekeep(&mut self, _batch: &mut ApplyBatch<'_>) -> Result<bool, MachineError> {
         Ok(false)
     }
+
+    /// Whether commands create work for [`StateMachine::housekeep`] faster than it is done. Further steps then run
+    /// before the next batch.
+    fn is_housekeeping_behind(&self) -> bool {
+        false
+    }
 }
 
 /// The membership after a change, with the proposer's context.

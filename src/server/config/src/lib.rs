@@ -172,6 +172,8 @@ pub struct StorageConfig {
     pub quota_bytes: u64,
     /// Whether history is compacted, whatever its retention, before the quota would refuse a write.
     pub compact_before_quota: bool,
+    /// How long no key expires or becomes due after an outage of the center.
+    pub deadline_grace: Duration,
     /// Revisions that auto-compaction retains; 0 retains all.
     pub auto_compaction_revisions: u64,
     /// How long auto-compaction retains history; zero retains it forever.
@@ -304,7 +306,8 @@ impl Default for StorageConfig {
             write_buffer_bytes: 32 * MIB,
             initial_format: storage::FORMAT_MAX,
             large_values_raise_format: true,
-            compact_before_quota: false,
+            compact_before_quota: true,
+            deadline_grace: Duration::from_secs(30),
             quota_bytes: 8192 * MIB as u64,
             auto_compaction_revisions: 0,
             auto_compaction_period: Duration::ZERO,

@@ -100,6 +100,12 @@ pub struct Store {
     /// Whether this member compacts history when it leads.
     #[schema(value_type = bool, required)]
     pub auto_compaction: Option<bool>,
+    /// The live leases.
+    #[schema(value_type = u64, required)]
+    pub leases: Option<u64>,
+    /// The number of leases at which grants are refused.
+    #[schema(value_type = u64, required)]
+    pub leases_max: Option<u64>,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

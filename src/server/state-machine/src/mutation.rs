@@ -30,6 +30,12 @@ mutants::mutations! {
         RemainingForgotten,
         /// A new leader uses checkpoints of leases that were renewed since.
         CheckpointKept,
+        /// Deadlines pass a second early.
+        EarlyExpiry,
+        /// A key that was rewritten expires at the deadline of its earlier version.
+        RewrittenKeyExpires,
+        /// The index keeps a label that its key has lost.
+        StaleLabelRow,
         /// The registry is not notified of expired leases.
         DeathUntold,
         /// The registry history is kept when a snapshot replaces the state.

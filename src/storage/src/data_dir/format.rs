@@ -17,7 +17,7 @@ pub const FORMAT_MIN: u8 = 1;
 /// The data format that every cluster takes when a member of this version has started.
 pub const FORMAT_BASE: u8 = 5;
 /// The newest data format that this binary reads.
-pub const FORMAT_MAX: u8 = 5;
+pub const FORMAT_MAX: u8 = 6;
 
 const NAME: &str = "FORMAT";
 /// An empty file that exists until a new member has the format of its cluster.

@@ -105,10 +105,10 @@ fn unknown_format_is_rejected_with_both_versions() {
     drop(DataDir::open(root.path(), &OPTIONS).expect("an empty directory opens"));
     let format = root.path().join("FORMAT");
     let good = fs::read(&format).expect("FORMAT is there");
-    fs::write(&format, "placement-center data format 6\n").expect("writable");
+    fs::write(&format, "placement-center data format 7\n").expect("writable");
     let message = open_error(root.path()).to_string();
-    assert!(message.contains("has format 6"), "{message}");
-    assert!(message.contains("reads formats 1 to 5"), "{message}");
+    assert!(message.contains("has format 7"), "{message}");
+    assert!(message.contains("reads formats 1 to 6"), "{message}");
 
     let mut hostile: Vec<Vec<u8>> = (0..good.len()).map(|end| good[..end].to_vec()).collect();
     for at in 0..good.len() {

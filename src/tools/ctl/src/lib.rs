@@ -208,6 +208,8 @@ async fn dispatch_kv(
     match command {
         KvCommand::Put(put) => kv::put::run(session, output, put).await,
         KvCommand::Create(new) => kv::put::create(session, output, new).await,
+        KvCommand::Deadline(new) => kv::put::set_deadline(session, output, new).await,
+        KvCommand::Count(count) => kv::count::run(session, output, count).await,
         KvCommand::Get(get) => kv::get::run(session, output, get).await,
         KvCommand::Del(del) => kv::del::run(session, output, del).await,
         KvCommand::List(list) => kv::list::run(session, output, list).await,

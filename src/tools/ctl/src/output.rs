@@ -2,6 +2,7 @@
 //!
 //! Everything except [`Output::bytes`] escapes terminal control characters.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use comfy_table::{ContentArrangement, Table, presets};
 use console::Term;
 use protocol::placement::v1::Item;
+use protocol::placement::v1::item::Deadline;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
@@ -226,11 +228,22 @@ pub struct ItemView {
     create_revision: i64,
     mod_revision: i64,
     version: i64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    labels: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_at_ms: Option<i64>,
 }
 
 impl ItemView {
     /// Converts an item, with or without its value.
     pub fn new(item: &Item, with_value: bool) -> ItemView {
+        let (expires_at_ms, due_at_ms) = match item.deadline {
+            None => (None, None),
+            Some(Deadline::ExpiresAtMs(time)) => (Some(time), None),
+            Some(Deadline::DueAtMs(time)) => (None, Some(time)),
+        };
         ItemView {
             key: text(&item.key),
             key_base64: STANDARD.encode(&item.key),
@@ -239,6 +252,9 @@ impl ItemView {
             create_revision: item.create_revision,
             mod_revision: item.mod_revision,
             version: item.version,
+            labels: item.labels.clone(),
+            expires_at_ms,
+            due_at_ms,
         }
     }
 }

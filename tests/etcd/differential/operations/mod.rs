@@ -222,6 +222,7 @@ impl Generator {
             prev_kv: self.random.one_in(3),
             ignore_value,
             ignore_lease: self.random.one_in(12),
+            options: None,
         }
     }
 
@@ -260,6 +261,7 @@ impl Generator {
             max_mod_revision: max_mod,
             min_create_revision: min_create,
             max_create_revision: max_create,
+            with_attributes: false,
         }
     }
 
@@ -341,6 +343,7 @@ impl Generator {
                 Some(union)
             },
             range_end,
+            count: None,
         }
     }
 

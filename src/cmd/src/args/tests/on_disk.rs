@@ -93,7 +93,6 @@ fn the_reference_file_documents_every_key() {
     let path = config_dir().join("placement-center.toml");
     let effective = load_file(&path);
     let mut defaults = Settings::default();
-    defaults.node.storage.compact_before_quota = true;
     // The working directory has none, so the one beside the file is used.
     defaults.log.config = config_dir().join("log4rs.yaml");
     assert_eq!(

@@ -275,7 +275,10 @@ async fn lists_come_in_pages_of_one_revision() {
 
 #[tokio::test]
 async fn full_store_rejects_growth_and_raises_alarm() {
-    let small = |config: &mut config::Config| config.storage.quota_bytes = 1000;
+    let small = |config: &mut config::Config| {
+        config.storage.quota_bytes = 1000;
+        config.storage.compact_before_quota = false;
+    };
     let node = TestMember::with(small, Arc::new(FacadeLevel)).await;
     assert_eq!(node.put("/v1/kv/q", &[b'x'; 2000]).await.status, 200);
     let full = node.put("/v1/kv/more", b"x").await;

@@ -1,5 +1,6 @@
 //! Tests over real sockets, against an in-process member.
 
+mod attributes;
 mod grpc;
 mod http;
 mod native;

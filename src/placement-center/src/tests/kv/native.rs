@@ -49,6 +49,7 @@ async fn key_is_set_read_and_deleted() {
         create_revision: 2,
         mod_revision: 3,
         version: 2,
+        ..Item::default()
     };
     let got = kv.get(get("a")).await.unwrap().into_inner();
     assert_eq!(

@@ -14,6 +14,8 @@ use tokio::sync::mpsc;
 
 /// Under load, run one housekeeping step after this many batches so that it does not starve.
 const HOUSEKEEP_EVERY_BATCHES: u32 = 32;
+/// The most steps between two batches while housekeeping is behind.
+const CATCH_UP_STEPS_MAX: usize = 256;
 /// The most that the driver applies at once. More commands share the cost of the hand-off, and gain from running beside
 /// the driver.
 const INLINE_COMMANDS_MAX: usize = 8;
@@ -102,6 +104,12 @@ impl<S: StateMachine> ApplyThread<S> {
             apply.install(install)?;
         }
         if batches.is_multiple_of(HOUSEKEEP_EVERY_BATCHES) {
+            apply.housekeep()?;
+        }
+        for _ in 0..CATCH_UP_STEPS_MAX {
+            if !apply.machine.is_housekeeping_behind() {
+                break;
+            }
             apply.housekeep()?;
         }
         Ok(())

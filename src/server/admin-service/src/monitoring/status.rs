@@ -87,6 +87,7 @@ async fn status(
     let status = shared.raft.handle.status();
     let oldest = shared.raft.handle.oldest_entry_age();
     let logical_bytes = published.logical_bytes();
+    let leases = shared.raft.published.leases.deadlines().len();
     let quota_bytes = config.storage.quota_bytes;
     let peers = progress(&status, config.raft.heartbeat).into_iter();
     let links = parts.admin.links().into_iter().map(|status| {
@@ -123,6 +124,8 @@ async fn status(
             logical_bytes,
             quota_bytes,
             over_quota: logical_bytes > quota_bytes,
+            leases: Some(leases as u64),
+            leases_max: Some(config.limits.leases_max as u64),
             auto_compaction: Some(
                 config.storage.auto_compaction_revisions > 0
                     || config.storage.compact_before_quota

@@ -20,7 +20,7 @@ pub(super) fn too_many_leases() -> ErrorInfo {
         "too many leases",
         StatusCode::TOO_MANY_REQUESTS,
         "too_many_leases",
-        "revoke leases that are not needed, or raise limits.leases_max",
+        "each put with ?ttl= grants a lease, and ?expire_after= needs none; or revoke leases, or raise limits.leases_max",
     )
 }
 

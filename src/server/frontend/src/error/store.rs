@@ -9,7 +9,8 @@ pub(super) fn refused(refusal: kv::Rejection) -> ErrorInfo {
     use state_machine::kv::Rejection::*;
     let (code, status, error_code, hint) = match refusal {
         EmptyKey | KeyNotFound | ValueProvided | LeaseProvided | DuplicateKey
-        | InvalidSortOption => (
+        | InvalidSortOption | InvalidLabelName | LabelValueTooLong | TooManyLabels
+        | ReservedLabel | InvalidDeadline | LeaseAndDeadline | CountTooLarge => (
             Code::InvalidArgument,
             StatusCode::BAD_REQUEST,
             "invalid_argument",

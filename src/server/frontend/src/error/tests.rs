@@ -42,6 +42,13 @@ fn table() -> Vec<Expected> {
         refused(Rejection::Deposed, FailedPrecondition, "etcdserver: not applied: the broker does not lead the shard in that epoch", 409, "deposed"),
         refused(Rejection::ResponseTooLarge, ResourceExhausted, "etcdserver: the response to the write is too large: read the keys beforehand, with a limit or as a stream", 413, "answer_too_long"),
         refused(Rejection::TooManyKeys, InvalidArgument, "etcdserver: too many keys to delete at once: delete them in parts", 400, "too_many_operations"),
+        refused(Rejection::InvalidLabelName, InvalidArgument, "etcdserver: the name of a label must be 1 to 64 ASCII letters, digits and _.-/", 400, "invalid_argument"),
+        refused(Rejection::LabelValueTooLong, InvalidArgument, "etcdserver: the value of a label is longer than 255 bytes", 400, "invalid_argument"),
+        refused(Rejection::TooManyLabels, InvalidArgument, "etcdserver: a key can have at most 8 labels", 400, "invalid_argument"),
+        refused(Rejection::ReservedLabel, InvalidArgument, "etcdserver: the label due is reserved: a key gets it from due_after", 400, "invalid_argument"),
+        refused(Rejection::InvalidDeadline, InvalidArgument, "etcdserver: the time until a deadline must be from 0 to 9000000000 seconds", 400, "invalid_argument"),
+        refused(Rejection::LeaseAndDeadline, InvalidArgument, "etcdserver: a key can have a lease or a deadline, not both", 400, "invalid_argument"),
+        refused(Rejection::CountTooLarge, InvalidArgument, "etcdserver: the conditions of a transaction can count at most 100000 keys by label", 400, "invalid_argument"),
         (placement_model::Rejection::Ended.into(), FailedPrecondition, "etcdserver: it has ended already", 409, "refused", NotApplied, None),
         (ServiceError::NotFound("no".to_owned()), NotFound, "etcdserver: no", 404, "not_found", NotApplied, None),
         (ServiceError::Invalid("no"), InvalidArgument, "etcdserver: no", 400, "invalid_argument", NotApplied, None),
@@ -143,6 +150,13 @@ fn kind(failure: &ServiceError) -> &'static str {
             Rejection::Deposed => "refused: deposed",
             Rejection::ResponseTooLarge => "refused: answer too long",
             Rejection::TooManyKeys => "refused: too many keys",
+            Rejection::InvalidLabelName => "refused: invalid label name",
+            Rejection::LabelValueTooLong => "refused: label value too long",
+            Rejection::TooManyLabels => "refused: too many labels",
+            Rejection::ReservedLabel => "refused: reserved label",
+            Rejection::InvalidDeadline => "refused: invalid deadline",
+            Rejection::LeaseAndDeadline => "refused: lease and deadline",
+            Rejection::CountTooLarge => "refused: count too large",
         },
         ServiceError::Placement(_) => "placement",
         ServiceError::Registry(_) => "registry",
@@ -212,7 +226,7 @@ fn kind(failure: &ServiceError) -> &'static str {
 }
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
-const KINDS: usize = 87;
+const KINDS: usize = 94;
 
 #[test]
 fn every_error_matches_the_table() {

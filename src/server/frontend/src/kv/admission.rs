@@ -7,15 +7,20 @@ use crate::memory::{Account, Charge, RANGE_COPIES, UNIT_BYTES};
 use crate::raft::Deadline;
 use crate::raft::reply::FromReply;
 use bytes::Bytes;
-use protocol::etcdserverpb::RangeRequest;
+use protocol::etcdserverpb::{PutRequest, RangeRequest};
 use state_machine::auth::AccessRequest;
 use state_machine::kv::{self, Footprint, Touched};
-use state_machine::machine::Reply;
+use state_machine::machine::{self, Reply};
 use storage::View;
 use tokio::sync::SemaphorePermit;
 
 /// Applying a write may take this much without a reservation. Apply ends its batches by size, so these do not add up.
 const UNRESERVED_APPLY_BYTES: usize = 1 << 20;
+/// A write with at most this footprint needs no admission, even if a whole pipeline is full of them.
+const NEGLIGIBLE: Footprint = Footprint {
+    returned_bytes: 16 << 10,
+    applied_bytes: 128 << 10,
+};
 
 impl KvService {
     /// Proposes a write once there is memory for what it touches. That is measured only if it has no upper bound, or
@@ -26,14 +31,33 @@ impl KvService {
         touched: Touched,
         deadline: Deadline,
     ) -> Result<T, ServiceError> {
-        for (lease, key) in &touched.leased {
-            self.check_lease_room(*lease, key)?;
+        for put in &touched.leased {
+            self.check_lease_room(put)?;
+        }
+        if machine::extends_keys(&command) && !self.gate.is_open_for(kv::ATTRIBUTES_FORMAT) {
+            Box::pin(self.gate.require(kv::ATTRIBUTES_FORMAT, deadline)).await?;
         }
         let worst = touched.bytes_max(self.raft.limits.request_bytes_max);
         match worst.and_then(|bytes| self.raft.memory.allow_unmeasured(RANGE_COPIES * bytes)) {
             Some(_allowed) => self.raft.propose(command, deadline).await,
             None => Box::pin(self.write_measured(command, touched, deadline)).await,
         }
+    }
+
+    /// Whether a write touches so little that it may be proposed without [`KvService::write`].
+    pub(super) fn is_negligible(&self, touched: &Touched) -> Result<bool, ServiceError> {
+        for put in &touched.leased {
+            self.check_lease_room(put)?;
+        }
+        if touched.bytes_max(1) == Some(0) {
+            return Ok(true);
+        }
+        let footprint =
+            touched.measure(&self.raft.state.view(), Some(SHORT_RANGE_KEYS_MAX as usize));
+        Ok(footprint.is_ok_and(|it| {
+            it.returned_bytes <= NEGLIGIBLE.returned_bytes
+                && it.applied_bytes <= NEGLIGIBLE.applied_bytes
+        }))
     }
 
     async fn write_measured<T: FromReply<Reply>>(
@@ -100,14 +124,15 @@ impl KvService {
     }
 
     /// Refuses another key for a lease whose end would not fit in memory: an expiry cannot be refused.
-    pub(super) fn check_lease_room(&self, lease: i64, key: &Bytes) -> Result<(), ServiceError> {
+    pub(super) fn check_lease_room(&self, put: &PutRequest) -> Result<(), ServiceError> {
+        let (lease, key) = (put.lease, &put.key);
         if lease == 0 {
             return Ok(());
         }
         let raft = &self.raft;
         let info = raft.published.leases.deadlines().info(lease);
         let bytes = info.map_or(0, |info| {
-            kv::lease_end_bytes(info.keys as usize, info.key_bytes)
+            kv::lease_end_bytes(info.keys as usize, info.key_bytes, put)
         });
         if bytes < raft.limits.apply_bytes_max {
             return Ok(());

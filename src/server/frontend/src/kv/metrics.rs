@@ -24,6 +24,17 @@ pub fn store(page: &mut Page, published: &KvReader, quota_bytes: u64, disk_bytes
     let name = "etcd_debugging_mvcc_keys_total";
     let help = "Live keys.";
     page.gauge(name, help, published.keys());
+    let name = "placement_key_deadlines";
+    let help = "Live keys that have a deadline.";
+    page.gauge(name, help, published.deadlines.count());
+    let name = "placement_key_deadline_delay_seconds";
+    let help =
+        "Time since the earliest deadline that is still to be acted on; measured on the leader.";
+    page.gauge(
+        name,
+        help,
+        count(&published.expiry_delay_ms) as f64 / 1000.0,
+    );
     let name = "etcd_debugging_mvcc_current_revision";
     let help = "Current revision.";
     page.gauge(name, help, published.revision());

@@ -4,6 +4,7 @@
 mod admission;
 mod audit;
 pub mod compaction;
+pub mod expiry;
 pub mod grpc;
 pub mod http;
 pub mod metrics;

@@ -4,6 +4,7 @@
 use super::audit::{Entry, KeyChange};
 use crate::error::ServiceError;
 use crate::lease::service::LeaseService;
+use crate::members::formats::Gate;
 use crate::raft::Deadline;
 use crate::raft::Raft;
 use protocol::etcdserverpb::request_op::Request;
@@ -14,6 +15,7 @@ use protocol::etcdserverpb::{
 use state_machine::auth::AccessRequest;
 use state_machine::kv::{self, Touched};
 use state_machine::machine;
+use state_machine::watch::Hub;
 use std::sync::Arc;
 use storage::View;
 
@@ -25,6 +27,8 @@ pub(super) const SHORT_RANGE_KEYS_MAX: i64 = 512;
 pub struct KvService {
     pub raft: Arc<Raft>,
     pub leases: Arc<LeaseService>,
+    pub gate: Arc<Gate>,
+    pub watches: Hub,
 }
 
 impl KvService {
@@ -40,10 +44,9 @@ impl KvService {
     ) -> Result<PutResponse, ServiceError> {
         let entry = Entry::begin(&self.raft, || KeyChange::put(&request.key));
         let writing = async {
-            self.raft.check_quota()?;
-            kv::check_put(&request)?;
-            if !request.prev_kv && !request.ignore_value {
-                self.check_lease_room(request.lease, &request.key)?;
+            self.check_put(&request)?;
+            if !request.prev_kv && !request.ignore_value && request.options.is_none() {
+                self.check_lease_room(&request)?;
                 return self
                     .raft
                     .propose(machine::encode_put(request), deadline)
@@ -53,6 +56,20 @@ impl KvService {
             Box::pin(self.write(machine::encode_put(request), touched, deadline)).await
         };
         entry.end(writing.await, |_| true)
+    }
+
+    pub(super) fn check_put(&self, request: &PutRequest) -> Result<(), ServiceError> {
+        if kv::put_grows(request) {
+            self.raft.check_quota()?;
+        }
+        Ok(kv::check_put(request)?)
+    }
+
+    pub(super) fn check_txn(&self, request: &TxnRequest) -> Result<(), ServiceError> {
+        if kv::grows(request) {
+            self.raft.check_quota()?;
+        }
+        Ok(kv::check_txn(request, self.raft.limits.txn_ops_max)?)
     }
 
     /// Deletes one key or a range of keys.
@@ -80,10 +97,7 @@ impl KvService {
         mut request: TxnRequest,
         deadline: Deadline,
     ) -> Result<TxnResponse, ServiceError> {
-        if kv::grows(&request) {
-            self.raft.check_quota()?;
-        }
-        kv::check_txn(&request, self.raft.limits.txn_ops_max)?;
+        self.check_txn(&request)?;
         if kv::is_read_only(&request) {
             let read = AccessRequest::Txn(&request);
             self.raft

@@ -5,9 +5,14 @@ use crate::metrics::text::Page;
 use state_machine::lease::LeaseReader;
 
 /// Writes the number of leases, their lifecycle counters and the expiry delay.
-pub fn leases(page: &mut Page, published: &LeaseReader) {
+pub fn leases(page: &mut Page, published: &LeaseReader, leases_max: usize) {
     let held = published.deadlines().len();
     page.gauge("placement_leases", "Active leases.", held);
+    page.gauge(
+        "placement_leases_max",
+        "Active leases at which grants are refused.",
+        leases_max,
+    );
     let counters = &published.counters;
     let name = "etcd_debugging_lease_granted_total";
     let help = "Leases granted.";

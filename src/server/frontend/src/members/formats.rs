@@ -11,6 +11,7 @@ use crate::raft::{Deadline, Raft, not_applied};
 use config::Config;
 use consensus::Role;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 use storage::{FORMAT_BASE, FORMAT_MAX, FORMAT_MIN};
 use tokio_util::sync::CancellationToken;
@@ -39,6 +40,8 @@ pub struct Gate {
     /// The setting `placement.auto_raise_format`.
     raises_for_requests: bool,
     set_size: usize,
+    /// The highest format that the state was seen to have. A format is never lowered.
+    reached: AtomicU8,
 }
 
 impl Gate {
@@ -48,6 +51,7 @@ impl Gate {
             admin,
             raises_for_requests: config.placement.auto_raise_format,
             set_size: config.set_size,
+            reached: AtomicU8::new(FORMAT_BASE),
         }
     }
 
@@ -58,7 +62,12 @@ impl Gate {
 
     /// Whether no member that cannot read `format` can be in the cluster.
     pub fn is_open_for(&self, format: u8) -> bool {
-        format <= FORMAT_BASE || self.format().is_ok_and(|current| current >= format)
+        if format > self.reached.load(Relaxed)
+            && let Ok(current) = self.format()
+        {
+            self.reached.fetch_max(current, Relaxed);
+        }
+        format <= self.reached.load(Relaxed)
     }
 
     /// Checks that a request may propose a command of `format`. That command then raises the format.

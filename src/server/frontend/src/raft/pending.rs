@@ -38,6 +38,10 @@ impl PendingWrite {
         peers: &Requester,
         command: Bytes,
     ) -> Result<PendingWrite, ProposeError> {
+        // A deadline begins at the time of its entry. Senders wait and try again, as during an election.
+        if machine::extends_keys(&command) && !handle.is_time_known() {
+            return Err(ProposeError::NotLeader { leader: None });
+        }
         let revocation = machine::revoked_lease(&command)
             .map(|id| Box::new(leases.begin_revocation(id)) as Box<dyn Any + Send>);
         let pending = handle.submit_tracked(machine::priority(&command), command, revocation)?;

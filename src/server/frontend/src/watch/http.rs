@@ -1,11 +1,12 @@
 //! `GET /v1/watch`: changes of keys as server-sent events. Uses the same watchers, limits and permissions as gRPC.
 
-use super::{WatchService, hold_events};
+use super::WatchService;
 use crate::Http;
 use crate::error::{Outcome, ServiceError};
 use crate::kv::http::PREFIX;
+use crate::kv::http::attributes::{LABEL, label};
 use crate::kv::http::json::KeyValue;
-use crate::kv::native::prefix_range;
+use crate::kv::native::{change, prefix_range};
 use crate::memory::Account;
 use crate::raft::Caller;
 use crate::server::http::decode::Query;
@@ -18,9 +19,8 @@ use axum::response::sse::Event;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http::{HeaderMap, StatusCode};
-use prost::Message;
 use protocol::etcdserverpb::RangeRequest;
-use protocol::mvccpb::{self, event::EventType};
+use protocol::placement::v1::key_event::Kind;
 use rest_types::key::Key;
 use serde_json::{Value, json};
 use state_machine::auth::AccessRequest;
@@ -44,14 +44,15 @@ const RESUME: Parameter = Parameter::new(
     Values::Number(0, i64::MAX as u64 - 1),
     "Resumes after the event with this id. Overrides `from`.",
 );
-const QUERY: &[Parameter] = &[KEY, PREFIX, FROM];
+const QUERY: &[Parameter] = &[KEY, PREFIX, LABEL, FROM];
 
 /// The state of the handlers.
 type Shared = Http<WatchService>;
 
 pub fn routes() -> Api<Shared> {
     let text = "Streams the changes of a key, a prefix or all keys as server-sent events. Each is JSON whose field \
-                `event` is `created` (first), `put`, `delete` or `error` (last).";
+                `event` is `created` (first), `put`, `delete`, `unlabeled` (the key has lost `label`) or `error` (last). \
+                `by_deadline` is true if the key has expired or become due.";
     let about = about("watch_keys", text).query(QUERY).headers(&[RESUME]);
     let about = about.returns_any(200, "text/event-stream").fails(&[410]);
     Api::section("keys").get("/v1/watch", watch, about)
@@ -64,12 +65,18 @@ async fn watch(
 ) -> Result<impl IntoResponse, ApiError> {
     let (key, range_end) = range(&query)?;
     let start = start(&query, &headers)?;
+    let label = crate::kv::native::label(label(&query)?)?;
     let keys = Keys::new(key.clone(), range_end).map_err(WatchError::from)?;
     let service = Arc::clone(&shared.service);
     service.raft.authorize(AccessRequest::Watch(&keys))?;
     refuse_compacted(&shared, key, start).await?;
     let watches = Account::watches(&service.watches);
-    let watch = watches.watch(Spec::new(keys.clone(), start)).await?;
+    let watch = watches
+        .watch(Spec {
+            previous: label.is_some(),
+            ..Spec::new(keys.clone(), start)
+        })
+        .await?;
     // With an id, so that a client that reconnects before the first change misses none.
     let seen = if start == 0 {
         watch.revision()
@@ -83,6 +90,7 @@ async fn watch(
         caller: Caller::current()
             .ok_or_else(|| ServiceError::internal("the request has no caller"))?,
         keys,
+        label,
         watch,
     };
     let changes = stream::unfold(Some(watcher), next_events).flat_map(stream::iter);
@@ -133,6 +141,7 @@ struct Watcher {
     service: Arc<WatchService>,
     caller: Arc<Caller>,
     keys: Keys,
+    label: Option<kv::Label>,
     watch: Watch,
 }
 
@@ -162,43 +171,80 @@ type Events = Box<dyn Iterator<Item = Event> + Send>;
 /// The events of the next batch, or the error that ends the stream.
 async fn next_events(watcher: Option<Watcher>) -> Option<(Events, Option<Watcher>)> {
     let mut watcher = watcher?;
-    Some(match watcher.next_batch().await {
-        Ok(batch) => (events(&batch), Some(watcher)),
-        Err(error) => (Box::new(iter::once(error_event(&error))), None),
-    })
+    let batch = watcher.next_batch().await;
+    Some(
+        match batch.and_then(|batch| events(&batch, watcher.label.as_ref())) {
+            Ok(events) => (events, Some(watcher)),
+            Err(error) => (Box::new(iter::once(error_event(&error))), None),
+        },
+    )
 }
 
 /// Prints each event only when it is sent, because JSON is several times larger. Only the last event of a revision has
 /// an id, so a client that resumes never skips part of a transaction.
-fn events(batch: &Batch) -> Events {
-    let changes = batch.events();
-    let changes: Vec<_> = changes
-        .map(|change| (change.revision(), change.encoded(false)))
-        .collect();
-    let charge = hold_events(changes.iter().map(|(_, encoded)| encoded));
+fn events(batch: &Batch, label: Option<&kv::Label>) -> Result<Events, ApiError> {
+    let mut changes = Vec::new();
+    for event in batch.events() {
+        changes.extend(change::kind(event, label)?.map(|kind| Change {
+            kind,
+            revision: event.revision(),
+            by_deadline: event.is_by_deadline(),
+            key: event.key().clone(),
+            version: event.version(),
+        }));
+    }
+    let charge =
+        Account::current().map(|account| account.hold(changes.iter().map(Change::bytes).sum()));
     let mut changes = changes.into_iter().peekable();
-    Box::new(iter::from_fn(move || {
+    Ok(Box::new(iter::from_fn(move || {
         let _until_all_are_taken = &charge;
-        let (revision, encoded) = changes.next()?;
-        let is_last = changes.peek().is_none_or(|(next, _)| *next != revision);
-        let change = mvccpb::Event::decode(encoded).expect("this member encoded it");
+        let change = changes.next()?;
+        let is_last = changes
+            .peek()
+            .is_none_or(|next| next.revision != change.revision);
         Some(event(
-            is_last.then_some(revision.cast_unsigned()),
-            &data(change, revision),
+            is_last.then_some(change.revision.cast_unsigned()),
+            &change.into_json(),
         ))
-    }))
+    })))
 }
 
-fn data(change: mvccpb::Event, revision: i64) -> Value {
-    let event_type = change.r#type();
-    let kv = change.kv.unwrap_or_default();
-    let (kind, mut data) = match event_type {
-        EventType::Put => ("put", json!(KeyValue::with_lease(kv, false))),
-        EventType::Delete => ("delete", json!(Key::of(&kv.key))),
-    };
-    data["event"] = kind.into();
-    data["revision"] = revision.into();
-    data
+/// An event that waits for the client.
+struct Change {
+    kind: Kind,
+    revision: i64,
+    by_deadline: bool,
+    key: Bytes,
+    /// `None` for a deletion.
+    version: Option<protocol::mvccpb::KeyValue>,
+}
+
+impl Change {
+    fn bytes(&self) -> usize {
+        size_of::<Change>()
+            + self.key.len()
+            + self
+                .version
+                .as_ref()
+                .map_or(0, |version| version.value.len())
+    }
+
+    fn into_json(self) -> Value {
+        let mut data = match self.version {
+            Some(version) => json!(KeyValue::of_stored(version, false)),
+            None => json!(Key::of(&self.key)),
+        };
+        data["event"] = json!(match self.kind {
+            Kind::Put => "put",
+            Kind::Delete => "delete",
+            Kind::Unlabeled => "unlabeled",
+        });
+        data["revision"] = self.revision.into();
+        if self.by_deadline {
+            data["by_deadline"] = true.into();
+        }
+        data
+    }
 }
 
 impl From<WatchError> for ApiError {

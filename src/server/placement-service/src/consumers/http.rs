@@ -106,8 +106,8 @@ pub(crate) fn routes() -> Api<Shared> {
             store_offsets,
             about(
                 "store_offsets",
-                "Stores or imports offsets without a membership, all or none. It creates the consumer group, and is \
-                 refused while that has members in one of the groups.",
+                "Stores or imports offsets without a membership, all or none. It creates the \
+                 consumer group, and is refused while that has members in one of the groups.",
             )
             .headers(&[SESSION, SHARD])
             .takes::<OffsetStore>(HINT_STORE)

@@ -87,6 +87,7 @@ fn command_needs(command: &Command, author: Option<&Author>, needs: &mut Vec<Nee
         // Internal commands that no client can issue.
         Command::Announce(_)
         | Command::LeaseExpire(_)
+        | Command::KeysExpire(_)
         | Command::LeaseCheckpoint(_)
         | Command::Forget(_) => {}
     }

@@ -77,6 +77,7 @@ mod tests {
             sub: 0,
             version: revision,
             lease: 0,
+            attributes: Default::default(),
             value: Value::Inline(value),
         })
     }

@@ -2,13 +2,18 @@
 //! rechecks the rules its invariants depend on, because the log outlives the code that wrote it. The order of checks
 //! determines which error a client sees and matches etcd's.
 
-use super::Rejection;
+use super::{DURATION_MS_MAX, Rejection, label};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest};
+use protocol::placement::internal::v1::put_options::Deadline;
 
 /// Maximum nesting depth of transactions, which bounds recursion.
 pub(super) const TXN_DEPTH_MAX: usize = 8;
+
+/// The most keys with a label that the conditions of one transaction may count, which takes about 10 ms. Part of the
+/// log's semantics.
+const COUNTED_MAX: u64 = 100_000;
 
 type Checked = Result<(), Rejection>;
 
@@ -29,7 +34,26 @@ pub fn check_put(request: &PutRequest) -> Checked {
     if request.ignore_lease && request.lease != 0 {
         return Err(Rejection::LeaseProvided);
     }
-    Ok(())
+    let Some(options) = &request.options else {
+        return Ok(());
+    };
+    if options.deadline.is_some() && request.lease != 0 {
+        return Err(Rejection::LeaseAndDeadline);
+    }
+    if duration_ms(request).is_some_and(|duration_ms| duration_ms > DURATION_MS_MAX) {
+        return Err(Rejection::InvalidDeadline);
+    }
+    label::check(&options.labels)
+}
+
+/// The time until the new deadline that a put sets.
+pub(super) fn duration_ms(request: &PutRequest) -> Option<u64> {
+    match request.options.as_ref()?.deadline? {
+        Deadline::ExpireAfterMs(duration_ms) | Deadline::DueAfterMs(duration_ms) => {
+            Some(duration_ms)
+        }
+        Deadline::KeepDeadline(_) => None,
+    }
 }
 
 /// Validates a delete request.
@@ -42,7 +66,7 @@ pub fn check_delete_range(request: &DeleteRangeRequest) -> Checked {
 pub fn check_txn(request: &TxnRequest, ops_max: usize) -> Checked {
     let cost = cost(request, 1).filter(|cost| *cost <= ops_max);
     cost.ok_or(Rejection::TooManyOperations)?;
-    operations(request)?;
+    operations(request, &mut { COUNTED_MAX })?;
     super::intervals::check(&request.success)?;
     super::intervals::check(&request.failure)
 }
@@ -73,18 +97,29 @@ fn cost(request: &TxnRequest, depth: usize) -> Option<usize> {
     Some(costlier.max(request.compare.len()))
 }
 
-/// Validates each operation. `cost` has already checked the depth.
-fn operations(request: &TxnRequest) -> Checked {
-    request
-        .compare
-        .iter()
-        .try_for_each(|compare| key(&compare.key))?;
+/// Validates each comparison and operation. `cost` has already checked the depth.
+fn operations(request: &TxnRequest, countable: &mut u64) -> Checked {
+    for compare in &request.compare {
+        key(&compare.key)?;
+        if let Some(count) = compare
+            .count
+            .as_ref()
+            .filter(|count| !count.label.is_empty())
+        {
+            label::is_one(&count.label)
+                .then_some(())
+                .ok_or(Rejection::InvalidLabelName)?;
+            *countable = countable
+                .checked_sub(count.keys)
+                .ok_or(Rejection::CountTooLarge)?;
+        }
+    }
     for operation in request.success.iter().chain(&request.failure) {
         match &operation.request {
             Some(Request::RequestRange(range)) => check_range(range)?,
             Some(Request::RequestPut(put)) => check_put(put)?,
             Some(Request::RequestDeleteRange(delete)) => check_delete_range(delete)?,
-            Some(Request::RequestTxn(nested)) => operations(nested)?,
+            Some(Request::RequestTxn(nested)) => operations(nested, countable)?,
             None => return Err(Rejection::KeyNotFound),
         }
     }
@@ -109,7 +144,29 @@ pub fn is_serializable(request: &TxnRequest) -> bool {
     both_branches(request).next().is_some() && both_branches(request).all(serializable)
 }
 
-/// Whether the transaction may grow the store (a put in any branch, at any depth). Such requests are rejected when over
+/// Whether a transaction needs [`ATTRIBUTES_FORMAT`](super::ATTRIBUTES_FORMAT).
+pub fn has_extensions(request: &TxnRequest) -> bool {
+    request
+        .compare
+        .iter()
+        .any(|compare| compare.count.is_some())
+        || both_branches(request).any(|operation| match &operation.request {
+            Some(Request::RequestPut(put)) => put.options.is_some(),
+            Some(Request::RequestTxn(nested)) => has_extensions(nested),
+            _ => false,
+        })
+}
+
+/// Whether a put is refused above the quota. One that only moves a deadline is not, or live keys would expire.
+pub fn put_grows(request: &PutRequest) -> bool {
+    !(request.ignore_value
+        && request
+            .options
+            .as_ref()
+            .is_some_and(|options| options.keep_labels))
+}
+
+/// Whether the transaction may grow the store (such a put in any branch, at any depth). That is refused above the
 /// quota.
 pub fn grows(request: &TxnRequest) -> bool {
     grows_within(request, 1)
@@ -117,7 +174,7 @@ pub fn grows(request: &TxnRequest) -> bool {
 
 fn grows_within(request: &TxnRequest, depth: usize) -> bool {
     both_branches(request).any(|operation| match &operation.request {
-        Some(Request::RequestPut(_)) => true,
+        Some(Request::RequestPut(put)) => put_grows(put),
         // Too deep: return the conservative result in case the request has not been validated yet.
         Some(Request::RequestTxn(nested)) => {
             depth >= TXN_DEPTH_MAX || grows_within(nested, depth + 1)

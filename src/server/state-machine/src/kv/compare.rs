@@ -1,8 +1,10 @@
 //! Evaluates a transaction's comparisons to select the branches to run.
 
+use super::attributes::Attributes;
 use super::error::ReadFailure;
 use super::key::Span;
 use super::record::{Record, Value};
+use super::search;
 use super::snapshot::Snapshot;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use protocol::etcdserverpb::request_op::Request;
@@ -56,6 +58,10 @@ impl<'t> Branch<'t> {
 /// never-written key, except that a value comparison then always fails.
 fn holds<R: Read>(snapshot: &Snapshot<'_, R>, compare: &Compare) -> Result<bool> {
     let span = Span::new(&compare.key, &compare.range_end);
+    if let Some(count) = &compare.count {
+        let keys = search::count(snapshot, &count.label, span, count.keys.saturating_add(1))?;
+        return Ok(accepts(compare, keys.cmp(&count.keys)));
+    }
     let (mut found, mut holds) = (false, true);
     snapshot.walk(
         span,
@@ -79,6 +85,7 @@ fn holds<R: Read>(snapshot: &Snapshot<'_, R>, compare: &Compare) -> Result<bool>
         sub: 0,
         version: 0,
         lease: 0,
+        attributes: Attributes::default(),
         value: Value::Inline(&[]),
     };
     Ok(compare.target != CompareTarget::Value as i32
@@ -111,14 +118,18 @@ fn holds_for<R: Read>(reader: &R, compare: &Compare, record: &Record<'_>) -> Res
         }),
         Err(_) => Ordering::Equal,
     };
-    Ok(match CompareResult::try_from(compare.result) {
+    Ok(accepts(compare, ordering))
+}
+
+fn accepts(compare: &Compare, ordering: Ordering) -> bool {
+    match CompareResult::try_from(compare.result) {
         Ok(CompareResult::Equal) => ordering.is_eq(),
         Ok(CompareResult::NotEqual) => ordering.is_ne(),
         Ok(CompareResult::Greater) => ordering.is_gt(),
         Ok(CompareResult::Less) => ordering.is_lt(),
         // etcd treats an unknown operator as true.
         Err(_) => true,
-    })
+    }
 }
 
 /// Calls `check` for each operation that will run, in order.

@@ -2,6 +2,7 @@
 //! and a full step writes its values to the history ahead of the batch. This is safe because readers never look in the
 //! history for the latest version of a live key.
 
+use super::attributes::Attributes;
 use super::event::NewEvent;
 use super::key::{Span, history_key};
 use super::record::OwnedRecord;
@@ -87,6 +88,14 @@ impl Writer<'_, '_> {
         self.remove(&step)
     }
 
+    /// Deletes a few keys whose latest versions are known. They must be in ascending order.
+    pub(super) fn delete_found(&mut self, keys: Vec<(Bytes, OwnedRecord)>) -> Result<()> {
+        let mut step = Step::default();
+        keys.into_iter()
+            .for_each(|(key, found)| step.add(key, found));
+        self.remove(&step)
+    }
+
     /// Collects live keys of `span`, up to the size of one step.
     fn collect_step(&self, span: Span<'_>) -> Result<Step> {
         let mut step = Step::default();
@@ -122,6 +131,7 @@ impl Writer<'_, '_> {
         for (key, found) in &step.keys {
             let old = found.record()?;
             self.attach(key, old.lease, 0)?;
+            self.reindex(key, old.attributes, Attributes::default());
             let replaced = if is_ahead && self.is_committed(key) {
                 old.replaced()
             } else {
@@ -144,6 +154,7 @@ impl Writer<'_, '_> {
                 let event = NewEvent {
                     key,
                     revision: self.next.main,
+                    by_deadline: self.by_deadline,
                     version: None,
                     previous: Some(found.shared()),
                 };
@@ -152,6 +163,7 @@ impl Writer<'_, '_> {
             self.log(Change {
                 key,
                 is_tombstone: true,
+                by_deadline: self.by_deadline,
                 replaced: Some(replaced),
             });
         }

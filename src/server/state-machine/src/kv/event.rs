@@ -1,6 +1,8 @@
 //! Watch events. Each event is encoded lazily, once, and shared by all watchers.
 
 use super::CURRENT;
+use super::attributes::Attributes;
+use super::label::Label;
 use super::record::{Record, Value};
 use bytes::Bytes;
 use mutants::mutant;
@@ -22,12 +24,25 @@ const KEPT_BYTES_MAX: usize = 32 << 20;
 pub struct Event {
     key: Bytes,
     revision: i64,
+    by_deadline: bool,
     /// The new version as a validated record with an inline value; `None` for a delete.
     version: Option<Bytes>,
     /// The previous version, in the same form.
     previous: Option<Bytes>,
     encoded: OnceLock<Bytes>,
     encoded_with_previous: OnceLock<Bytes>,
+}
+
+/// What a change means to a watcher of one label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LabelChange {
+    /// The key has the label, or had it until this deletion.
+    Labeled,
+    /// The key was written without the label, which it had before.
+    Lost,
+    Unrelated,
+    /// The key may have had the label, but that version is compacted.
+    Unknown,
 }
 
 /// The events of one revision, in order. Never empty.
@@ -54,6 +69,39 @@ impl Event {
         self.version.is_none()
     }
 
+    /// Whether the key has expired or become due.
+    pub fn is_by_deadline(&self) -> bool {
+        self.by_deadline
+    }
+
+    /// The new version with its attributes; `None` for a delete.
+    pub fn version(&self) -> Option<KeyValue> {
+        self.version
+            .as_ref()
+            .map(|version| self.key_value(version, true))
+    }
+
+    /// The previous version with its attributes, if there is one and it was read.
+    pub fn previous(&self) -> Option<KeyValue> {
+        self.previous
+            .as_ref()
+            .map(|version| self.key_value(version, true))
+    }
+
+    /// Relates the change to a label. The watcher must have asked for previous versions.
+    pub fn label_change(&self, label: &Label) -> LabelChange {
+        let [new, old] =
+            [&self.version, &self.previous].map(|version| version.as_ref().map(record));
+        let has = |attributes: Attributes<'_>| attributes.has(label.encoded());
+        match (new, old) {
+            (Some(new), _) if has(new.attributes) => LabelChange::Labeled,
+            (None, Some(old)) if has(old.attributes) => LabelChange::Labeled,
+            (Some(_), Some(old)) if has(old.attributes) => LabelChange::Lost,
+            (_, Some(_)) | (Some(Record { version: 1, .. }), None) => LabelChange::Unrelated,
+            (_, None) => LabelChange::Unknown,
+        }
+    }
+
     /// The encoded `mvccpb.Event`, optionally with the previous version.
     pub fn encoded(&self, with_previous: bool) -> Bytes {
         let slot = if with_previous && self.previous.is_some() {
@@ -72,11 +120,11 @@ impl Event {
                 let put = KeyValue {
                     create_revision: self.revision,
                     version: 1,
-                    ..self.key_value(version)
+                    ..self.key_value(version, false)
                 };
                 (EventType::Put, put)
             }
-            Some(version) => (EventType::Put, self.key_value(version)),
+            Some(version) => (EventType::Put, self.key_value(version, false)),
             None => {
                 let deleted = KeyValue {
                     key: self.key.clone(),
@@ -90,17 +138,16 @@ impl Event {
         mvccpb::Event {
             r#type: kind.into(),
             kv: Some(kv),
-            prev_kv: previous.map(|version| self.key_value(version)),
+            prev_kv: previous.map(|version| self.key_value(version, false)),
         }
     }
 
-    fn key_value(&self, version: &Bytes) -> KeyValue {
-        let record = Record::decode(CURRENT, version);
-        let record = record.expect("the version was decoded when the event was made");
+    fn key_value(&self, version: &Bytes, with_attributes: bool) -> KeyValue {
+        let record = record(version);
         let Value::Inline(value) = record.value else {
             unreachable!("the value was inlined when the event was made");
         };
-        record.to_key_value(self.key.clone(), version.slice_ref(value))
+        record.to_key_value_with(self.key.clone(), version.slice_ref(value), with_attributes)
     }
 
     fn bytes(&self) -> usize {
@@ -108,6 +155,10 @@ impl Event {
         let own = self.key.len() + length(&self.version) + length(&self.previous);
         EVENT_OVERHEAD_BYTES + COPIES_MAX * own
     }
+}
+
+fn record(version: &Bytes) -> Record<'_> {
+    Record::decode(CURRENT, version).expect("the version was decoded when the event was made")
 }
 
 impl Revision {
@@ -132,6 +183,7 @@ impl Revision {
             let event = Event {
                 key: event.key.clone(),
                 revision: event.revision,
+                by_deadline: event.by_deadline,
                 version: event.version.clone(),
                 previous: event.previous.clone(),
                 encoded: OnceLock::new(),
@@ -177,6 +229,7 @@ impl Default for Collector {
 pub(super) struct NewEvent<'a> {
     pub(super) key: &'a [u8],
     pub(super) revision: i64,
+    pub(super) by_deadline: bool,
     /// `None` when the key was deleted.
     pub(super) version: Option<Bytes>,
     pub(super) previous: Option<Bytes>,
@@ -221,6 +274,7 @@ impl Collector {
         let event = Event {
             key: Bytes::copy_from_slice(changed.key),
             revision: changed.revision,
+            by_deadline: changed.by_deadline,
             version: changed.version.map(inline).transpose()?,
             previous: changed.previous.map(inline).transpose()?,
             encoded: OnceLock::new(),

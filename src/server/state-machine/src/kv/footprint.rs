@@ -2,7 +2,9 @@
 //! response. The result is no part of the log's semantics: it depends on the state at the time of the estimate.
 
 use super::error::ReadFailure;
+use super::index;
 use super::key::Span;
+use super::label::Labels;
 use super::plan::Plan;
 use super::record::Record;
 use super::response_limit::{BYTES_MAX, DELETED_MAX, returned_range};
@@ -10,7 +12,7 @@ use super::select::memory_of;
 use super::snapshot::Snapshot;
 use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request;
-use protocol::etcdserverpb::{DeleteRangeRequest, RangeRequest, TxnRequest};
+use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use std::ops::ControlFlow;
 use storage::Read;
 
@@ -28,9 +30,15 @@ fn row_bytes(keys: usize, key_bytes: usize) -> usize {
     ROW_COPIES * (keys * ROW_OVERHEAD_BYTES + key_bytes)
 }
 
-/// The memory for the end of a lease with `keys` keys, whose names have `key_bytes` in total.
-pub fn lease_end_bytes(keys: usize, key_bytes: usize) -> usize {
-    ROWS_PER_LEASED_DELETE * row_bytes(keys, key_bytes)
+/// The memory for the end of a lease with `keys` keys, whose names have `key_bytes` in total, if each has labels like
+/// those of `put`.
+pub fn lease_end_bytes(keys: usize, key_bytes: usize, put: &PutRequest) -> usize {
+    let labels = put
+        .options
+        .as_ref()
+        .map_or(&[][..], |options| &options.labels);
+    let rows = ROWS_PER_LEASED_DELETE + Labels(labels).count();
+    rows * row_bytes(keys, key_bytes) + ROW_COPIES * keys * labels.len()
 }
 
 /// The memory that a write needs beyond its request.
@@ -50,8 +58,8 @@ pub struct Touched {
     deleted: Vec<DeleteRangeRequest>,
     /// Keys whose values `ignore_value` writes again.
     rewritten: Vec<Bytes>,
-    /// The keys that it attaches to a lease.
-    pub leased: Vec<(i64, Bytes)>,
+    /// The puts that attach a key to a lease.
+    pub leased: Vec<PutRequest>,
 }
 
 impl Touched {
@@ -63,8 +71,7 @@ impl Touched {
             Request::RequestPut(put) => {
                 self.rewritten
                     .extend(put.ignore_value.then(|| put.key.clone()));
-                self.leased
-                    .extend((put.lease != 0).then(|| (put.lease, put.key.clone())));
+                self.leased.extend((put.lease != 0).then(|| put.clone()));
             }
             Request::RequestDeleteRange(delete) if !delete.range_end.is_empty() => {
                 self.deleted.push(delete.clone())
@@ -132,7 +139,9 @@ impl Touched {
                     } else {
                         ROWS_PER_LEASED_DELETE
                     };
-                    footprint.applied_bytes += rows * row_bytes(1, key.len());
+                    let (index_rows, index_bytes) = index::rows_of(key, record.attributes);
+                    footprint.applied_bytes +=
+                        rows * row_bytes(1, key.len()) + row_bytes(index_rows, index_bytes);
                     deleted += 1;
                     deleted <= DELETED_MAX
                 },

@@ -10,6 +10,8 @@ use storage::{ApplyBatch, Read, Result};
 
 const KEY: &[u8] = b"counters";
 const LAYOUT_V1: u8 = 1;
+/// Like `LAYOUT_V1`, followed by the two counters of deadlines. Written only while a key has one.
+const LAYOUT_V6: u8 = 2;
 
 /// Revisions, size and sweep progress of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +28,10 @@ pub(super) struct Meta {
     pub(super) logical_bytes: u64,
     /// Number of live keys at `revision`.
     pub(super) keys: u64,
+    /// Number of those that have a deadline.
+    pub(super) deadlines: u64,
+    /// The log time at which `deadlines` last rose from 0; 0 while it is 0.
+    pub(super) deadlines_since_ms: u64,
 }
 
 /// A sweep in progress.
@@ -47,6 +53,8 @@ impl Default for Meta {
             sweep: None,
             logical_bytes: 0,
             keys: 0,
+            deadlines: 0,
+            deadlines_since_ms: 0,
         }
     }
 }
@@ -65,7 +73,11 @@ impl Meta {
 
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(48);
-        out.put_u8(LAYOUT_V1);
+        out.put_u8(if self.deadlines == 0 {
+            LAYOUT_V1
+        } else {
+            LAYOUT_V6
+        });
         let sweep = self.sweep.unwrap_or(Sweep {
             target: -1,
             next: Position::default(),
@@ -83,6 +95,10 @@ impl Meta {
         }
         encode_varint(self.logical_bytes, &mut out);
         encode_varint(self.keys, &mut out);
+        if self.deadlines > 0 {
+            encode_varint(self.deadlines, &mut out);
+            encode_varint(self.deadlines_since_ms, &mut out);
+        }
         out
     }
 
@@ -92,9 +108,9 @@ impl Meta {
             reason,
         };
         let mut rest = bytes;
-        if rest.try_get_u8() != Ok(LAYOUT_V1) {
+        let Ok(layout @ (LAYOUT_V1 | LAYOUT_V6)) = rest.try_get_u8() else {
             return Err(corrupt("unknown record layout"));
-        }
+        };
         let mut number = || number(META, &mut rest);
         let (revision, compacted, swept) = (number()?, number()? - 1, number()? - 1);
         let (target, next) = (
@@ -105,6 +121,10 @@ impl Meta {
             },
         );
         let (logical_bytes, keys) = (number()?.unsigned_abs(), number()?.unsigned_abs());
+        let (deadlines, deadlines_since_ms) = match layout {
+            LAYOUT_V6 => (number()?.unsigned_abs(), number()?.unsigned_abs()),
+            _ => (0, 0),
+        };
         if !rest.is_empty() {
             return Err(corrupt("trailing bytes after the counters"));
         }
@@ -119,6 +139,8 @@ impl Meta {
             sweep,
             logical_bytes,
             keys,
+            deadlines,
+            deadlines_since_ms,
         })
     }
 }

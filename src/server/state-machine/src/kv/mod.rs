@@ -7,6 +7,7 @@
 //! order, for compaction and watches. Large values are in `LARGE`, and never move. See
 //! `docs/internals/decisions/0002-current-and-history.md`.
 
+mod attributes;
 mod cache;
 mod check;
 mod compare;
@@ -16,12 +17,15 @@ mod create_delete_log;
 mod delete;
 mod error;
 mod event;
+mod expire;
 mod footprint;
 mod gaps;
 mod hash;
 mod history;
+mod index;
 mod intervals;
 mod key;
+mod label;
 mod large;
 mod meta;
 mod page;
@@ -36,6 +40,8 @@ mod replicated;
 mod resident;
 mod response_limit;
 mod scanned;
+mod schedule;
+mod search;
 mod select;
 mod skipped;
 mod snapshot;
@@ -45,19 +51,23 @@ mod sweep;
 mod txn;
 mod write;
 
+pub use attributes::{Action, Attributes, DURATION_MS_MAX, Deadline, FORMAT as ATTRIBUTES_FORMAT};
 pub use check::{
-    check_delete_range, check_put, check_range, check_txn, grows, is_read_only, is_serializable,
+    check_delete_range, check_put, check_range, check_txn, grows, has_extensions, is_read_only,
+    is_serializable, put_grows,
 };
 pub use error::ReadFailure;
-pub use event::{COPIES_MAX as EVENT_COPIES_MAX, Event, Revision};
+pub use event::{COPIES_MAX as EVENT_COPIES_MAX, Event, LabelChange, Revision};
 pub use footprint::{Footprint, Touched, lease_end_bytes};
 pub use hash::HistoryHash;
+pub use label::{Label, encode_labels};
 pub use large::{BYTES_MIN as LARGE_VALUE_BYTES_MIN, FORMAT as LARGE_VALUE_FORMAT};
 pub use page::{Page, PageRequest};
 pub use reader::KvReader;
 pub use rejection::Rejection;
 pub use replay::{Interest, ReplayRequest, Replayed, replay};
 pub use replicated::ReplicatedRows;
+pub use schedule::{OUTAGE_MS, Overdue, Schedule};
 pub use skipped::{REVISION_MAX, Skipped};
 pub use store::Store;
 
@@ -77,7 +87,7 @@ const REVISION: Family = Family("kv_revision");
 const LARGE: Family = Family::LARGE_VALUES;
 /// Start key of a page -> live-key counts of its buckets.
 const COUNT: Family = Family("kv_count");
-/// The counters of the store.
+/// The counters of the store, and the rows of `index`.
 pub(crate) const META: Family = Family("kv_meta");
 
 /// The column families owned by this state machine.

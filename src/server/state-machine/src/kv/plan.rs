@@ -22,6 +22,7 @@ pub(super) struct Plan {
     pub(super) strategy: Strategy,
     pub(super) limit: usize,
     pub(super) keys_only: bool,
+    pub(super) with_attributes: bool,
     /// Memory limit for the response.
     pub(super) bytes_max: usize,
     pub(super) target: SortTarget,
@@ -56,6 +57,7 @@ impl Plan {
             strategy,
             limit,
             keys_only: request.keys_only,
+            with_attributes: request.with_attributes,
             bytes_max,
             target,
             descends,

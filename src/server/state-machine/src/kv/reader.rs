@@ -1,10 +1,11 @@
 //! The read side of the store, for other threads: its counters, and reads that use its resident data.
 
+use super::key::Span;
 use super::meta::Meta;
 use super::resident::Resident;
 use super::skipped::{self, Skipped};
 use super::snapshot::Snapshot;
-use super::{Page, PageRequest, ReadFailure, page, range_with, txn};
+use super::{Label, Page, PageRequest, ReadFailure, Schedule, page, range_with, search, txn};
 use arc_swap::ArcSwap;
 use protocol::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 use std::sync::Arc;
@@ -26,6 +27,10 @@ pub struct KvReader {
     swept: watch::Sender<i64>,
     skipped: watch::Sender<Skipped>,
     resident: ArcSwap<Resident>,
+    /// The keys that have a deadline.
+    pub deadlines: Schedule,
+    /// On the leader, the time since the earliest deadline that is still to be acted on.
+    pub expiry_delay_ms: AtomicU64,
     /// Puts that this member has applied since its start.
     pub puts: AtomicU64,
     /// Auto-compactions initiated by this member.
@@ -45,11 +50,14 @@ impl KvReader {
             swept: watch::Sender::new(meta.swept),
             skipped: watch::Sender::default(),
             resident: ArcSwap::new(Arc::clone(resident)),
+            deadlines: Schedule::default(),
+            expiry_delay_ms: AtomicU64::new(0),
             puts: AtomicU64::new(0),
             auto_compactions: AtomicU64::new(0),
             auto_compaction_failures: AtomicU64::new(0),
         };
         published.publish(meta, skipped, resident);
+        published.deadlines.publish(meta, Some(0));
         published
     }
 
@@ -90,6 +98,21 @@ impl KvReader {
         skipped::check(view, request.revision)?;
         let resident = self.resident.load();
         page::page(&Snapshot::open_with(view, Some(&resident))?, request)
+    }
+
+    /// The latest revision, and the number of keys in a range then. With a label, only the keys that have it count.
+    pub fn count<R: Read>(
+        &self,
+        view: &R,
+        key: &[u8],
+        range_end: &[u8],
+        label: Option<&Label>,
+    ) -> Result<(i64, u64), ReadFailure> {
+        let resident = self.resident.load();
+        let snapshot = Snapshot::open_with(view, Some(&resident))?;
+        let label = label.map_or(&[][..], |label| label.encoded());
+        let count = search::count(&snapshot, label, Span::new(key, range_end), u64::MAX)?;
+        Ok((snapshot.revision, count))
     }
 
     /// Serves a read-only transaction. Only the revision is set in the header. `bytes_max` is as for

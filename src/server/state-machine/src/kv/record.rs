@@ -1,5 +1,6 @@
 //! Encoding of key versions and `REVISION` rows. Decoding borrows, so a scan copies only what it returns.
 
+use super::attributes::Attributes;
 use super::error::Corruption;
 use super::key::Position;
 use super::{CURRENT, REVISION, large, visited};
@@ -23,6 +24,12 @@ const LIVE_V1: u8 = 1;
 const TOMBSTONE_V1: u8 = 2;
 /// Like `LIVE_V1`, with the length of the value in its place.
 const SEPARATE_V2: u8 = 3;
+/// Like `LIVE_V1` and `SEPARATE_V2`, with the length and the bytes of the attributes before the value.
+const LIVE_V6: u8 = 4;
+const SEPARATE_V6: u8 = 5;
+/// In `REVISION`: like `LIVE_V1` and `TOMBSTONE_V1`, for a change that the key's deadline has caused.
+const DUE_V6: u8 = 6;
+const EXPIRED_V6: u8 = 7;
 
 /// Capacity reserved for a record's varints, which are mostly small.
 const NUMBERS_BYTES: usize = 32;
@@ -36,6 +43,7 @@ pub(super) struct Record<'a> {
     pub(super) sub: i64,
     pub(super) version: i64,
     pub(super) lease: i64,
+    pub(super) attributes: Attributes<'a>,
     pub(super) value: Value<'a>,
 }
 
@@ -51,12 +59,13 @@ pub(super) enum Value<'a> {
 
 impl<'a> Record<'a> {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let (layout, value) = match self.value {
-            Value::Inline(value) => (LIVE_V1, value),
-            Value::Separate { bytes } => (SEPARATE_V2, &bytes.to_le_bytes()[..]),
+        let attributes = self.attributes.0;
+        let (layouts, value) = match self.value {
+            Value::Inline(value) => ([LIVE_V1, LIVE_V6], value),
+            Value::Separate { bytes } => ([SEPARATE_V2, SEPARATE_V6], &bytes.to_le_bytes()[..]),
         };
-        let mut out = Vec::with_capacity(NUMBERS_BYTES + value.len());
-        out.put_u8(layout);
+        let mut out = Vec::with_capacity(NUMBERS_BYTES + attributes.len() + value.len());
+        out.put_u8(layouts[usize::from(!attributes.is_empty())]);
         for number in [
             self.create_revision,
             self.mod_revision,
@@ -65,6 +74,10 @@ impl<'a> Record<'a> {
             self.lease,
         ] {
             encode_varint(number as u64, &mut out);
+        }
+        if !attributes.is_empty() {
+            encode_varint(attributes.len() as u64, &mut out);
+            out.put_slice(attributes);
         }
         out.put_slice(value);
         out
@@ -88,7 +101,7 @@ impl<'a> Record<'a> {
         let mut rest = bytes;
         let layout = rest.try_get_u8();
         match layout {
-            Ok(LIVE_V1 | SEPARATE_V2) => {}
+            Ok(LIVE_V1 | SEPARATE_V2 | LIVE_V6 | SEPARATE_V6) => {}
             Ok(TOMBSTONE_V1) if rest.is_empty() => return Ok(None),
             _ => {
                 return Err(Corruption {
@@ -111,8 +124,12 @@ impl<'a> Record<'a> {
                 reason: "inconsistent revisions in a record",
             });
         }
+        let attributes = match layout {
+            Ok(LIVE_V6 | SEPARATE_V6) => take_attributes(family, &mut rest)?,
+            _ => Attributes::default(),
+        };
         let value = match (layout, rest.try_into().map(u64::from_le_bytes)) {
-            (Ok(LIVE_V1), _) => Value::Inline(rest),
+            (Ok(LIVE_V1 | LIVE_V6), _) => Value::Inline(rest),
             (_, Ok(bytes)) => Value::Separate { bytes },
             (_, Err(_)) => {
                 return Err(Corruption {
@@ -127,6 +144,7 @@ impl<'a> Record<'a> {
             sub,
             version,
             lease: lease.cast_signed(),
+            attributes,
             value,
         }))
     }
@@ -142,10 +160,11 @@ impl<'a> Record<'a> {
     pub(super) fn replaced(&self) -> Replaced {
         Replaced {
             position: self.position(),
-            value_bytes: match self.value {
-                Value::Inline(value) => value.len() as u64,
-                Value::Separate { bytes } => bytes,
-            },
+            value_bytes: self.attributes.0.len() as u64
+                + match self.value {
+                    Value::Inline(value) => value.len() as u64,
+                    Value::Separate { bytes } => bytes,
+                },
         }
     }
 
@@ -168,8 +187,36 @@ impl<'a> Record<'a> {
             version: self.version,
             value,
             lease: self.lease,
+            attributes: None,
         }
     }
+
+    /// Like [`Record::to_key_value`], with the attributes if they are wanted. etcd's clients do not get them.
+    #[inline]
+    pub(super) fn to_key_value_with(
+        self,
+        key: Bytes,
+        value: Bytes,
+        with_attributes: bool,
+    ) -> KeyValue {
+        let mut found = self.to_key_value(key, value);
+        if with_attributes {
+            found.attributes = self.attributes.to_message();
+        }
+        found
+    }
+}
+
+/// Takes a length and that many bytes of attributes from the front.
+fn take_attributes<'a>(family: Family, bytes: &mut &'a [u8]) -> Result<Attributes<'a>, Corruption> {
+    let length = usize::try_from(number(family, bytes)?).unwrap_or(usize::MAX);
+    let attributes = bytes.split_off(..length).map(Attributes);
+    attributes
+        .filter(|attributes| attributes.is_well_formed())
+        .ok_or(Corruption {
+            family,
+            reason: "malformed labels or deadline",
+        })
 }
 
 /// The encoded tombstone.
@@ -179,6 +226,7 @@ pub(super) const TOMBSTONE: [u8; 1] = [TOMBSTONE_V1];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Replaced {
     pub(super) position: Position,
+    /// The size of its value and its attributes.
     pub(super) value_bytes: u64,
 }
 
@@ -187,6 +235,7 @@ pub(super) struct Replaced {
 pub(super) struct Change<'a> {
     pub(super) key: &'a [u8],
     pub(super) is_tombstone: bool,
+    pub(super) by_deadline: bool,
     pub(super) replaced: Option<Replaced>,
 }
 
@@ -194,10 +243,11 @@ impl<'a> Change<'a> {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
         out.reserve(32 + self.key.len());
-        out.put_u8(if self.is_tombstone {
-            TOMBSTONE_V1
-        } else {
-            LIVE_V1
+        out.put_u8(match (self.is_tombstone, self.by_deadline) {
+            (false, false) => LIVE_V1,
+            (true, false) => TOMBSTONE_V1,
+            (false, true) => DUE_V6,
+            (true, true) => EXPIRED_V6,
         });
         // Revision 0 never holds a change, so 0 encodes "replaced nothing".
         encode_varint(
@@ -216,9 +266,11 @@ impl<'a> Change<'a> {
     pub(super) fn decode(bytes: &'a [u8]) -> Result<Self, Corruption> {
         visited();
         let mut rest = bytes;
-        let is_tombstone = match rest.try_get_u8() {
-            Ok(LIVE_V1) => false,
-            Ok(TOMBSTONE_V1) => true,
+        let (is_tombstone, by_deadline) = match rest.try_get_u8() {
+            Ok(LIVE_V1) => (false, false),
+            Ok(TOMBSTONE_V1) => (true, false),
+            Ok(DUE_V6) => (false, true),
+            Ok(EXPIRED_V6) => (true, true),
             _ => {
                 return Err(Corruption {
                     family: REVISION,
@@ -246,6 +298,7 @@ impl<'a> Change<'a> {
         Ok(Change {
             key: rest,
             is_tombstone,
+            by_deadline,
             replaced,
         })
     }

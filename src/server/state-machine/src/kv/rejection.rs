@@ -55,4 +55,20 @@ pub enum Rejection {
     /// A write would delete more keys than one revision allows.
     #[error("too many keys to delete at once: delete them in parts")]
     TooManyKeys,
+    /// A label's name is empty, too long or repeated, or has other characters than those allowed.
+    #[error("the name of a label must be 1 to 64 ASCII letters, digits and _.-/")]
+    InvalidLabelName,
+    #[error("the value of a label is longer than 255 bytes")]
+    LabelValueTooLong,
+    #[error("a key can have at most 8 labels")]
+    TooManyLabels,
+    /// A put sets the label that only a deadline sets.
+    #[error("the label due is reserved: a key gets it from due_after")]
+    ReservedLabel,
+    #[error("the time until a deadline must be from 0 to 9000000000 seconds")]
+    InvalidDeadline,
+    #[error("a key can have a lease or a deadline, not both")]
+    LeaseAndDeadline,
+    #[error("the conditions of a transaction can count at most 100000 keys by label")]
+    CountTooLarge,
 }

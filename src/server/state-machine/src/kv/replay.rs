@@ -129,6 +129,7 @@ fn add<R: Read>(
     let event = NewEvent {
         key: change.key,
         revision: position.main,
+        by_deadline: change.by_deadline,
         version,
         previous,
     };

@@ -4,7 +4,7 @@
 use super::key::{Position, split_history_key};
 use super::meta::Meta;
 use super::record::{Change, Record};
-use super::{COUNT, CURRENT, HISTORY, LARGE, META, REVISION};
+use super::{COUNT, CURRENT, HISTORY, LARGE, META, REVISION, index};
 use storage::{Family, Read, Result};
 
 /// Selects the replicated rows of one state.
@@ -42,7 +42,8 @@ impl ReplicatedRows {
     /// When the key is corrupt, or `reader` fails.
     pub fn includes<R: Read>(&self, reader: &R, family: Family, key: &[u8]) -> Result<bool> {
         Ok(match family {
-            COUNT | META => false,
+            COUNT => false,
+            META => index::is_row(key),
             HISTORY => split_history_key(key, &mut Vec::new())? > self.0.compacted,
             REVISION => Position::decode(key)?.main > self.0.compacted,
             LARGE => {

@@ -111,6 +111,7 @@ fn upper_bound(read: &RangeRequest, own: &[&Request]) -> RangeRequest {
     }
     RangeRequest {
         keys_only: read.keys_only,
+        with_attributes: read.with_attributes,
         ..all(&read.key, &read.range_end)
     }
 }

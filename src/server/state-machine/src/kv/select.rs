@@ -2,6 +2,7 @@
 //! other cases scan the whole range, in bounded memory if there is a limit.
 
 use super::CURRENT;
+use super::attributes::Attributes;
 use super::counting;
 use super::key::Span;
 use super::past;
@@ -54,7 +55,7 @@ impl Selection {
 }
 
 fn memory(kv: &KeyValue) -> usize {
-    memory_of(&kv.key, &kv.value)
+    memory_of(&kv.key, &kv.value) + Attributes::of(kv).0.len()
 }
 
 /// Per-key overhead in a response. A constant rather than `size_of`, which varies by platform: all members must agree
@@ -86,7 +87,10 @@ pub(super) fn single<R: Read>(
         } else {
             found.value(snapshot.reader)?
         };
-        let _ = selection.take(record.to_key_value(request.key.clone(), value), plan);
+        let _ = selection.take(
+            record.to_key_value_with(request.key.clone(), value, plan.with_attributes),
+            plan,
+        );
     }
     Ok(selection)
 }
@@ -108,7 +112,7 @@ pub(super) fn ascending<R: Read>(
             break;
         }
         let record = Record::decode(CURRENT, bytes)?;
-        let kv = key_value(snapshot.reader, key, &record, !plan.keys_only)?;
+        let kv = key_value(snapshot.reader, key, &record, !plan.keys_only, plan)?;
         if selection.take(kv, plan).is_break() {
             return Ok(selection);
         }
@@ -137,7 +141,7 @@ pub(super) fn ascending_at<R: Read>(
             selection.more = true;
             return Ok(ControlFlow::Break(()));
         }
-        let kv = key_value(snapshot.reader, key, record, !plan.keys_only)?;
+        let kv = key_value(snapshot.reader, key, record, !plan.keys_only, plan)?;
         Ok(selection.take(kv, plan))
     })?;
     selection.count = selection.kvs.len() as u64;
@@ -165,7 +169,7 @@ pub(super) fn descending<R: Read>(
             break;
         }
         let record = Record::decode(CURRENT, bytes)?;
-        let kv = key_value(snapshot.reader, key, &record, !plan.keys_only)?;
+        let kv = key_value(snapshot.reader, key, &record, !plan.keys_only, plan)?;
         if selection.take(kv, plan).is_break() {
             return Ok(selection);
         }
@@ -197,7 +201,7 @@ pub(super) fn selected<R: Read>(
         if plan.matches_filters(record) {
             taken += 1;
             if !plan.is_sorted_by_walk() || selection.kvs.len() < plan.limit {
-                selection.add(key_value(snapshot.reader, key, record, with_values)?);
+                selection.add(key_value(snapshot.reader, key, record, with_values, plan)?);
             }
             let is_full = selection.kvs.len() >= full
                 || selection.bytes > kept_bytes.saturating_add(SELECTION_SLACK_BYTES);
@@ -234,11 +238,12 @@ fn key_value<R: Read>(
     key: &[u8],
     record: &Record<'_>,
     with_value: bool,
+    plan: &Plan,
 ) -> Result<KeyValue> {
     let value = if with_value {
         record.read_value(reader)?
     } else {
         Bytes::new()
     };
-    Ok(record.to_key_value(Bytes::copy_from_slice(key), value))
+    Ok(record.to_key_value_with(Bytes::copy_from_slice(key), value, plan.with_attributes))
 }

@@ -18,6 +18,7 @@ use super::{
 use crate::lease;
 use bytes::Bytes;
 use protocol::etcdserverpb::*;
+use protocol::placement::internal::v1::KeysExpire;
 use std::cell::RefCell;
 use std::sync::Arc;
 use storage::{ApplyBatch, Read, Result};
@@ -37,6 +38,11 @@ pub struct Store {
     pub(super) scratch: Scratch,
     /// Puts applied since the last publication.
     pub(super) puts: u64,
+    /// The log time of the command being applied.
+    pub(super) time_ms: u64,
+    /// The earliest deadline that was added since the last publication.
+    pub(super) earliest_added_ms: Option<u64>,
+    pub(super) pace: sweep::Pace,
 }
 
 /// A response, or the reason the request was rejected without effect.
@@ -72,6 +78,10 @@ impl Store {
             resident: Arc::new(Resident::new(meta.revision, create_delete_log::BYTES_MAX)),
             scratch: Scratch::default(),
             puts: 0,
+            time_ms: 0,
+            // A state that replaces another may have any deadline.
+            earliest_added_ms: Some(0),
+            pace: sweep::Pace::default(),
         };
         if store.counts.total() != Some(store.meta.keys) {
             return Err(Corruption {
@@ -95,11 +105,19 @@ impl Store {
             .puts
             .fetch_add(puts, std::sync::atomic::Ordering::Relaxed);
         published.publish(&self.meta, &self.skipped, &self.resident);
+        published
+            .deadlines
+            .publish(&self.meta, self.earliest_added_ms.take());
     }
 
     /// Sets whether the events of later requests are kept for [`Store::take_changes`].
     pub fn keep_changes(&mut self, wanted: bool) {
         self.events.set_enabled(wanted);
+    }
+
+    /// Sets the log time at which the deadlines of later requests begin.
+    pub fn set_time(&mut self, time_ms: u64) {
+        self.time_ms = time_ms;
     }
 
     /// Takes the events kept since the last call, grouped by revision.
@@ -121,7 +139,7 @@ impl Store {
         }
         let mut writer = Writer::new(self, leases, batch);
         let previous = writer.newest(&request.key)?;
-        if let Err(rejection) = txn::check_key_kept(request, previous.is_some()) {
+        if let Err(rejection) = txn::check_kept(request, previous.as_ref())? {
             return Ok(Err(rejection));
         }
         let response = writer.put(request, previous.as_ref())?;
@@ -162,6 +180,19 @@ impl Store {
         writer.delete_keys(keys)?;
         writer.finish();
         Ok(self.meta.revision)
+    }
+
+    /// Deletes keys whose deadlines have passed, or makes them due, in one revision.
+    pub fn expire(
+        &mut self,
+        command: &KeysExpire,
+        leases: &mut lease::Store,
+        batch: &mut ApplyBatch<'_>,
+    ) -> Result<()> {
+        let mut writer = Writer::new(self, leases, batch);
+        writer.expire(command)?;
+        writer.finish();
+        Ok(())
     }
 
     /// The latest revision.
@@ -230,6 +261,16 @@ impl Store {
 
     /// Runs one bounded housekeeping step; false if there was nothing to do.
     pub fn housekeep(&mut self, batch: &mut ApplyBatch<'_>) -> Result<bool> {
-        Ok(self.counts.split_one(batch)? || sweep::step(&mut self.meta, batch)?)
+        if !self.pace.is_behind() && self.counts.split_one(batch)? {
+            return Ok(true);
+        }
+        let has_swept = sweep::step(&mut self.meta, batch)?;
+        self.pace.stepped(&self.meta);
+        Ok(has_swept)
+    }
+
+    /// Whether the sweep has fallen behind the writes.
+    pub fn is_sweep_behind(&self) -> bool {
+        self.pace.is_behind()
     }
 }

@@ -10,6 +10,37 @@ use storage::{ApplyBatch, Order, Read, Result};
 /// Rows per step, a fraction of a millisecond of work. Small in tests, to force many steps.
 const STEP_ROWS: usize = if cfg!(test) { 3 } else { 200 };
 
+/// Rows that are swept for each change that is written meanwhile. More than one, so that a backlog shrinks.
+const ROWS_PER_CHANGE: u64 = 2;
+
+/// Keeps the sweep ahead of the writes, which could otherwise fill the quota with versions that are already compacted.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    rows_owed: u64,
+}
+
+impl Pace {
+    pub(super) fn written(&mut self, meta: &Meta, changes: u64) {
+        if meta.compacted > meta.swept {
+            self.rows_owed += ROWS_PER_CHANGE * changes;
+        }
+    }
+
+    /// Counts a step, which has left the sweep at `meta`.
+    pub(super) fn stepped(&mut self, meta: &Meta) {
+        self.rows_owed = if meta.compacted > meta.swept {
+            self.rows_owed.saturating_sub(STEP_ROWS as u64)
+        } else {
+            0
+        };
+    }
+
+    /// Whether a whole step is owed.
+    pub(super) fn is_behind(&self) -> bool {
+        self.rows_owed >= STEP_ROWS as u64
+    }
+}
+
 /// Runs one step; false if there was nothing to do.
 pub(super) fn step(meta: &mut Meta, batch: &mut ApplyBatch<'_>) -> Result<bool> {
     let Some(sweep) = meta.sweep.or_else(|| begin(meta)) else {

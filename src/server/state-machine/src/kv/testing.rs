@@ -54,6 +54,7 @@ pub(super) fn compare(key: &[u8], result: CompareResult, operand: TargetUnion) -
         target: target as i32,
         key: copy(key),
         target_union: Some(operand),
+        count: None,
         range_end: Bytes::new(),
     }
 }

@@ -2,9 +2,11 @@
 //! rejected after the checks, so a transaction is atomic.
 
 use super::Rejection;
+use super::check::duration_ms;
 use super::compare::{Branch, each, next};
 use super::error::ReadFailure;
 use super::range::range;
+use super::record::OwnedRecord;
 use super::response_limit;
 use super::snapshot::Snapshot;
 use super::write::Writer;
@@ -73,18 +75,23 @@ pub(super) fn read<R: Read>(
     })
 }
 
-/// Rejects `ignore_value` or `ignore_lease` if the key does not exist. Callers order this and `check_lease` to match
-/// etcd's error precedence.
-pub(super) fn check_key_kept(
+/// Checks what a put keeps of the key's `previous` version: that must exist, and its lease excludes a new deadline.
+/// Callers order this and `check_lease` to match etcd's error precedence.
+pub(super) fn check_kept(
     request: &PutRequest,
-    exists: bool,
-) -> std::result::Result<(), Rejection> {
-    let keeps = request.ignore_value || request.ignore_lease;
-    if keeps && !exists {
-        Err(Rejection::KeyNotFound)
-    } else {
-        Ok(())
-    }
+    previous: Option<&OwnedRecord>,
+) -> Result<std::result::Result<(), Rejection>> {
+    Ok(match previous {
+        None if request.ignore_value || request.ignore_lease => Err(Rejection::KeyNotFound),
+        Some(found)
+            if request.ignore_lease
+                && duration_ms(request).is_some()
+                && found.record()?.lease != 0 =>
+        {
+            Err(Rejection::LeaseAndDeadline)
+        }
+        _ => Ok(()),
+    })
 }
 
 /// Rejects a put with a lease that does not exist.
@@ -110,7 +117,7 @@ fn check_puts<R: Read>(
         if let Request::RequestPut(put) = request {
             if put.ignore_value || put.ignore_lease {
                 let found = snapshot.get(&put.key, snapshot.revision)?;
-                check_key_kept(put, found.is_some())?;
+                check_kept(put, found.as_ref())??;
             }
             check_lease(put, has_lease)?;
         }

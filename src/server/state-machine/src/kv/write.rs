@@ -1,6 +1,7 @@
 //! Key writes. One [`Writer`] produces one revision: its changes share the main revision and get consecutive
 //! sub-revisions. The revision advances only if something changed. Deletes are in `delete`.
 
+use super::attributes::Attributes;
 use super::event::NewEvent;
 use super::key::{Position, history_key};
 use super::record::{Change, OwnedRecord, Record, Replaced, Value, version_bytes};
@@ -24,6 +25,15 @@ pub(super) struct Writer<'w, 'b> {
     pub(super) batch: &'w mut ApplyBatch<'b>,
     /// Position of the next change.
     pub(super) next: Position,
+    /// Whether the deadlines of the keys are the cause of the changes.
+    pub(super) by_deadline: bool,
+}
+
+/// What a write gives a key.
+pub(super) struct Version<'v> {
+    pub(super) value: &'v Bytes,
+    pub(super) lease: i64,
+    pub(super) attributes: Attributes<'v>,
 }
 
 /// Reusable encoding buffers.
@@ -48,6 +58,7 @@ impl<'w, 'b> Writer<'w, 'b> {
             leases,
             batch,
             next,
+            by_deadline: false,
         }
     }
 
@@ -92,6 +103,9 @@ impl<'w, 'b> Writer<'w, 'b> {
         if self.next.sub > 0 {
             self.store.meta.revision = self.next.main;
             self.store.meta.save(self.batch);
+            self.store
+                .pace
+                .written(&self.store.meta, self.next.sub.unsigned_abs());
             self.store.counts.flush(self.batch);
             self.store.resident.create_delete_log.reach(self.next.main);
             self.store.events.close(self.next.main);
@@ -107,59 +121,20 @@ impl<'w, 'b> Writer<'w, 'b> {
         let old = previous.map(OwnedRecord::record).transpose()?;
         let kept = previous.filter(|_| request.ignore_value);
         let kept = kept.map(|found| found.value(self.batch)).transpose()?;
-        let value = kept.as_ref().unwrap_or(&request.value);
-        let record = Record {
-            create_revision: old.map_or(self.next.main, |old| old.create_revision),
-            mod_revision: self.next.main,
-            sub: self.next.sub,
-            version: old.map_or(1, |old| old.version + 1),
+        let old_attributes = old.map(|old| old.attributes).unwrap_or_default();
+        let attributes = request
+            .options
+            .as_ref()
+            .map(|options| old_attributes.after_put(options, self.store.time_ms));
+        let version = Version {
+            value: kept.as_ref().unwrap_or(&request.value),
             lease: old
                 .filter(|_| request.ignore_lease)
                 .map_or(request.lease, |old| old.lease),
-            value: self.place(value)?,
+            attributes: Attributes(attributes.as_deref().unwrap_or_default()),
         };
+        self.write(&request.key, version, previous)?;
         self.store.puts += 1;
-        self.attach(&request.key, old.map_or(0, |old| old.lease), record.lease)?;
-        let replaced = match (previous, old) {
-            (Some(found), Some(old))
-                if self.should_copy_ahead(found.encoded().len())
-                    && self.is_committed(&request.key) =>
-            {
-                self.copy_ahead(&[(request.key.clone(), found.clone())])?;
-                Some(old.replaced())
-            }
-            (Some(found), Some(old)) => Some(self.retire(&request.key, found, &old)),
-            _ => None,
-        };
-        let version = OwnedRecord::of(&record);
-        self.batch
-            .put_shared(CURRENT, &request.key, version.shared());
-        if self.store.events.is_enabled() {
-            let event = NewEvent {
-                key: &request.key,
-                revision: self.next.main,
-                version: Some(version.shared()),
-                previous: previous.map(OwnedRecord::shared),
-            };
-            self.store.events.add(self.batch, event)?;
-        }
-        self.store.meta.logical_bytes += version_bytes(request.key.len(), value.len() as u64);
-        self.log(Change {
-            key: &request.key,
-            is_tombstone: false,
-            replaced,
-        });
-        // A key that did not exist is not in the cache, so leaving it out keeps the cache consistent.
-        if old.is_some() || self.next.sub <= CACHED_CHANGES_MAX {
-            self.store.cache.insert(&request.key, version);
-        }
-        if old.is_none() {
-            self.store.meta.keys += 1;
-            self.store.scanned.get_mut().created(&request.key);
-            let create_delete_log = &self.store.resident.create_delete_log;
-            create_delete_log.created(&request.key, self.next.main);
-            self.store.counts.created(self.batch, &request.key)?;
-        }
         let prev_kv = previous
             .filter(|_| request.prev_kv)
             .map(|found| self.key_value(request.key.clone(), found))
@@ -168,6 +143,74 @@ impl<'w, 'b> Writer<'w, 'b> {
             header: self.header(),
             prev_kv,
         })
+    }
+
+    /// Gives a key its next version. `previous` is the current one.
+    pub(super) fn write(
+        &mut self,
+        key: &Bytes,
+        new: Version<'_>,
+        previous: Option<&OwnedRecord>,
+    ) -> Result<()> {
+        let old = previous.map(OwnedRecord::record).transpose()?;
+        let record = Record {
+            create_revision: old.map_or(self.next.main, |old| old.create_revision),
+            mod_revision: self.next.main,
+            sub: self.next.sub,
+            version: old.map_or(1, |old| old.version + 1),
+            lease: new.lease,
+            attributes: new.attributes,
+            value: self.place(new.value)?,
+        };
+        self.attach(key, old.map_or(0, |old| old.lease), record.lease)?;
+        self.reindex(
+            key,
+            old.map(|old| old.attributes).unwrap_or_default(),
+            record.attributes,
+        );
+        let replaced = match (previous, old) {
+            (Some(found), Some(old))
+                if self.should_copy_ahead(found.encoded().len()) && self.is_committed(key) =>
+            {
+                self.copy_ahead(&[(key.clone(), found.clone())])?;
+                Some(old.replaced())
+            }
+            (Some(found), Some(old)) => Some(self.retire(key, found, &old)),
+            _ => None,
+        };
+        let version = OwnedRecord::of(&record);
+        self.batch.put_shared(CURRENT, key, version.shared());
+        if self.store.events.is_enabled() {
+            let event = NewEvent {
+                key,
+                revision: self.next.main,
+                by_deadline: self.by_deadline,
+                version: Some(version.shared()),
+                previous: previous.map(OwnedRecord::shared),
+            };
+            self.store.events.add(self.batch, event)?;
+        }
+        self.store.meta.logical_bytes += version_bytes(key.len(), record.replaced().value_bytes);
+        self.log(Change {
+            key,
+            is_tombstone: false,
+            by_deadline: self.by_deadline,
+            replaced,
+        });
+        // A key that did not exist is not in the cache, so leaving it out keeps the cache consistent.
+        if old.is_some() || self.next.sub <= CACHED_CHANGES_MAX {
+            self.store.cache.insert(key, version);
+        }
+        if old.is_none() {
+            self.store.meta.keys += 1;
+            self.store.scanned.get_mut().created(key);
+            self.store
+                .resident
+                .create_delete_log
+                .created(key, self.next.main);
+            self.store.counts.created(self.batch, key)?;
+        }
+        Ok(())
     }
 
     /// Stores the value of the next change separately if it is large. Returns what its record holds.

@@ -2,7 +2,9 @@
 //! cannot read, has its format as its first byte. `consensus` raises the format of the directory and of the state for
 //! it, so nothing else has to.
 
+use super::fence::Subject;
 use super::{encode, with_first_byte};
+use crate::kv::{ATTRIBUTES_FORMAT, has_extensions};
 use crate::placement::TAGGED_FORMAT;
 use bytes::Bytes;
 use protocol::placement::internal::v1::{LeaseCheckpoint, command};
@@ -21,6 +23,11 @@ pub fn encode_raise_format(format: u8) -> Bytes {
     with_format(format, &encode(no_op))
 }
 
+/// Whether an encoded command is a write of keys that uses labels, deadlines or counts.
+pub fn extends_keys(command: &[u8]) -> bool {
+    declared(command) >= Some(ATTRIBUTES_FORMAT) && Subject::of(command) == Subject::Keys
+}
+
 /// Variants of the placement and of the registry command in format 1. Later placement commands are of format 2,
 /// unless they name a later format themselves. Later registry commands are of format 3, and then of format 5.
 const PLACEMENT_VARIANTS_V1: u8 = 49;
@@ -35,6 +42,9 @@ pub(super) fn of_kind(command: &command::Command) -> u8 {
     let is_known =
         |encoded: &[u8], variants| encoded.get(1).is_none_or(|variant| *variant < variants);
     let is_v1 = match command {
+        Put(put) if put.options.is_some() => return ATTRIBUTES_FORMAT,
+        Txn(txn) if has_extensions(txn) => return ATTRIBUTES_FORMAT,
+        KeysExpire(_) => return ATTRIBUTES_FORMAT,
         Put(_) | DeleteRange(_) | Txn(_) | Compact(_) | Forget(_) | Announce(_)
         | UpdateMember(_) | LeaseGrant(_) | LeaseRevoke(_) | LeaseExpire(_)
         | LeaseCheckpoint(_) | Auth(_) => true,
@@ -58,6 +68,7 @@ mod tests {
     use super::super::{Machine, encode_announce, encode_registry, encode_skip};
     use super::*;
     use consensus::StateMachine;
+    use protocol::etcdserverpb::PutRequest;
 
     /// The number of variants of an enum.
     fn variants<T: serde::de::DeserializeOwned>() -> Option<u8> {
@@ -97,6 +108,15 @@ mod tests {
             (encode_registry(&registry::Command::Expire), 1),
             (encode(command::Command::Registry(variant(13))), 3),
             (encode_skip(7), 1),
+            (encode(command::Command::Put(PutRequest::default())), 1),
+            (
+                encode(command::Command::Put(PutRequest {
+                    options: Some(Default::default()),
+                    ..PutRequest::default()
+                })),
+                6,
+            ),
+            (encode(command::Command::KeysExpire(Default::default())), 6),
             (encode_raise_format(2), 2),
             (encode_announce(Default::default()), storage::FORMAT_BASE),
         ] {

@@ -12,7 +12,7 @@ mod released;
 mod reply;
 
 pub use bump::{encode_bump, encode_skip};
-pub use format::{encode_raise_format, with_format};
+pub use format::{encode_raise_format, extends_keys, with_format};
 pub use priority::{changes_client_data, is_trusted_unsigned, priority};
 pub use reply::{NotUnderstood, decode_reply, encode_reply};
 
@@ -23,7 +23,7 @@ use consensus::{ApplyContext, MachineError, Membership, StateMachine};
 use prost::Message;
 use protocol::etcdserverpb::*;
 use protocol::placement::internal::v1::{
-    Command, Fence, MemberAnnounce, MemberUpdate, MembershipContext, command,
+    Command, Fence, KeysExpire, MemberAnnounce, MemberUpdate, MembershipContext, command,
 };
 use std::sync::Arc;
 use storage::{Applied, ApplyBatch, Family, StateStore};
@@ -157,6 +157,7 @@ impl StateMachine for Machine {
         batch: &mut ApplyBatch<'_>,
     ) -> Result<Reply, MachineError> {
         self.kv.keep_changes(self.published.recent.is_watched());
+        self.kv.set_time(context.time_ms);
         if bump::moves_revisions(&command) {
             return self.move_revisions(&command, context.index, batch);
         }
@@ -194,6 +195,10 @@ impl StateMachine for Machine {
             command::Command::Txn(request) => Reply::Txn(self.kv.txn(&request, leases, batch)?),
             command::Command::Compact(request) | command::Command::Forget(request) => {
                 Reply::Compact(self.kv.compact(&request, batch))
+            }
+            command::Command::KeysExpire(expire) => {
+                self.kv.expire(&expire, leases, batch)?;
+                Reply::Decided(true)
             }
             command::Command::Announce(announce) => {
                 let member = announce.member.unwrap_or_default();
@@ -308,6 +313,10 @@ impl StateMachine for Machine {
     fn housekeep(&mut self, batch: &mut ApplyBatch<'_>) -> Result<bool, MachineError> {
         Ok(self.kv.housekeep(batch)?)
     }
+
+    fn is_housekeeping_behind(&self) -> bool {
+        self.kv.is_sweep_behind()
+    }
 }
 
 /// The reply to one command, including rejections. Response headers carry only the revision.
@@ -329,8 +338,8 @@ pub enum Reply {
     LeaseGrant(Result<LeaseGrantResponse, kv::Rejection>),
     /// Reply to a lease revocation.
     LeaseRevoke(Result<LeaseRevokeResponse, kv::Rejection>),
-    /// Whether the leader's lease expiry or checkpoint took effect, which requires that it was committed in the term in
-    /// which it was decided.
+    /// Whether the leader's expiry or checkpoint took effect. One of leases must be committed in the term in which it was
+    /// decided.
     Decided(bool),
     /// Reply to a placement command.
     PlacementReply(placement::PlacementReply),
@@ -357,6 +366,11 @@ pub fn encode_delete_range(request: DeleteRangeRequest) -> Bytes {
 /// Encodes a transaction for the log.
 pub fn encode_txn(request: TxnRequest) -> Bytes {
     encode(command::Command::Txn(request))
+}
+
+/// Encodes the leader's command to act on passed deadlines.
+pub fn encode_keys_expire(expire: KeysExpire) -> Bytes {
+    encode(command::Command::KeysExpire(expire))
 }
 
 /// Encodes a compaction for the log.

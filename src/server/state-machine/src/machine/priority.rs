@@ -52,7 +52,7 @@ pub(super) fn kind(command: &[u8]) -> Option<(u32, Option<u32>)> {
     Some((kind, within.map(|(field, _)| field)))
 }
 
-fn first_field(command: &[u8]) -> Option<(u32, &[u8])> {
+pub(super) fn first_field(command: &[u8]) -> Option<(u32, &[u8])> {
     let mut body = command.get(1..)?;
     let (kind, wire) = decode_key(&mut body).ok()?;
     if wire != WireType::LengthDelimited {

@@ -24,7 +24,7 @@ const LEASE_REVOKE: u32 = 7;
 const FENCED: u32 = 100;
 
 /// Each rejection with its wire number. Numbers are never reused.
-const REFUSALS: [(kv::Rejection, u32); 16] = [
+const REFUSALS: [(kv::Rejection, u32); 23] = [
     (kv::Rejection::EmptyKey, 1),
     (kv::Rejection::KeyNotFound, 2),
     (kv::Rejection::ValueProvided, 3),
@@ -41,6 +41,13 @@ const REFUSALS: [(kv::Rejection, u32); 16] = [
     (kv::Rejection::ResponseTooLarge, 14),
     (kv::Rejection::TooManyKeys, 15),
     (kv::Rejection::Deposed, 16),
+    (kv::Rejection::InvalidLabelName, 17),
+    (kv::Rejection::LabelValueTooLong, 18),
+    (kv::Rejection::TooManyLabels, 19),
+    (kv::Rejection::ReservedLabel, 20),
+    (kv::Rejection::InvalidDeadline, 21),
+    (kv::Rejection::LeaseAndDeadline, 22),
+    (kv::Rejection::CountTooLarge, 23),
 ];
 
 /// Encodes the outcome of a forwarded command.

@@ -27,7 +27,7 @@ pub use core::{Limits, ListRequest, StreamId, WatcherList, WatcherView};
 pub use hub::{Hub, Parts, Subscription};
 pub use metrics::WatchMetrics;
 pub use outbox::{Batch, Cause, End, Meter, Notice, Oversized};
-pub use reader::{Watch, WatchError};
+pub use reader::{Update, Watch, WatchError};
 pub use recent::RevisionBuffer;
 pub use run::{Runner, follow_leader};
 pub use spec::{Keys, Rejection, Spec};

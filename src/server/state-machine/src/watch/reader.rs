@@ -24,6 +24,14 @@ pub enum WatchError {
     Stopping,
 }
 
+/// What a watch delivers.
+#[derive(Debug)]
+pub enum Update {
+    Events(Batch),
+    /// All events up to this revision have been delivered.
+    Progress(i64),
+}
+
 /// An ordered stream of key changes.
 #[derive(Debug)]
 pub struct Watch {
@@ -68,16 +76,35 @@ impl Watch {
     /// The reason the watch ended.
     pub async fn next(&mut self) -> Result<Batch, WatchError> {
         loop {
+            if let Update::Events(batch) = self.update().await? {
+                return Ok(batch);
+            }
+        }
+    }
+
+    /// Like [`Watch::next`], and also returns the answers to [`Watch::request_progress`].
+    pub async fn update(&mut self) -> Result<Update, WatchError> {
+        loop {
             match self.subscription.next().await.map_err(ended)? {
                 Notice::Events(batch) => {
                     self.subscription.count_events(batch.events().count());
-                    return Ok(batch);
+                    return Ok(Update::Events(batch));
                 }
+                Notice::Progress { revision, .. } => return Ok(Update::Progress(revision)),
                 Notice::Canceled { cause, .. } => return Err(canceled(cause)),
                 Notice::Refused { refusal, .. } => return Err(refusal.into()),
-                Notice::Created { .. } | Notice::Progress { .. } => {}
+                Notice::Created { .. } => {}
             }
         }
+    }
+
+    /// Asks for an [`Update::Progress`], which comes once the watch has caught up.
+    pub async fn request_progress(&mut self) -> Result<(), WatchError> {
+        std::future::poll_fn(|task| self.subscription.poll_ready(task))
+            .await
+            .map_err(ended)?;
+        self.subscription.request_progress();
+        Ok(())
     }
 }
 

@@ -10,7 +10,7 @@ use rest_types::status::{MemberStatus, Status};
 use tokio::time::sleep;
 
 use super::rotation::RevocationLists;
-use super::space::{compaction, quota};
+use super::space::{compaction, leases, quota};
 use super::{CheckResult, Finding};
 use crate::Error;
 use crate::http::Client;
@@ -77,7 +77,12 @@ pub async fn check(client: &Client) -> Vec<Finding> {
         .map(|finding| confirmed(&cluster, finding)),
     );
     match client.get("/v1/status") {
-        Ok(Status { kv, .. }) => findings.extend([quota(&kv)].into_iter().chain(compaction(&kv))),
+        Ok(Status { kv, .. }) => findings.extend(
+            [quota(&kv)]
+                .into_iter()
+                .chain(compaction(&kv))
+                .chain(leases(&kv)),
+        ),
         Err(error) => findings.push(Finding::new(
             "space",
             CheckResult::Unknown,

@@ -1,4 +1,4 @@
-//! Checks of the store's quota and of its compaction.
+//! Checks of the store's quota, its compaction and its leases.
 
 use rest_types::status::Store;
 
@@ -27,6 +27,19 @@ pub(super) fn quota(store: &Store) -> Finding {
             )
         }
     }
+}
+
+/// Nothing unless the leases are near their limit.
+pub(super) fn leases(store: &Store) -> Option<Finding> {
+    let (leases, leases_max) = store.leases.zip(store.leases_max)?;
+    let outcome = match leases.saturating_mul(100) / leases_max.max(1) {
+        0..QUOTA_PERCENT_MAX => return None,
+        100.. => CheckResult::Bad,
+        _ => CheckResult::Warning,
+    };
+    let advice = "grants are refused at limits.leases_max; each put with a TTL grants one, and \
+                  one with --expire-after or ?expire_after= needs none";
+    Some(Finding::new("leases", outcome, format!("{leases} of {leases_max}")).advise(advice))
 }
 
 /// Nothing for a release that does not report the setting.

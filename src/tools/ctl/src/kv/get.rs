@@ -3,6 +3,7 @@
 use protocol::placement::v1::{Consistency, GetRequest};
 
 use super::arguments::Get;
+use super::attributes::Columns;
 use crate::Error;
 use crate::flags::bytes;
 use crate::output::{ItemView, Output, escaped, table};
@@ -33,7 +34,11 @@ pub async fn run(session: Session, output: &Output, get: &Get) -> Result<(), Err
             item.create_revision.to_string(),
             item.mod_revision.to_string(),
         ];
-        table(&["KEY", "VALUE", "VERSION", "CREATED", "MODIFIED"], [row])
+        let columns = Columns::of(std::slice::from_ref(&item));
+        table(
+            &columns.header(&["KEY", "VALUE", "VERSION", "CREATED", "MODIFIED"]),
+            [columns.row(row, &item)],
+        )
     })?;
     Ok(())
 }

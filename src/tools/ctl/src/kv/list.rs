@@ -3,10 +3,13 @@
 use std::io::{self, Write};
 
 use placement_model::counted;
-use protocol::placement::v1::{Consistency, Item, ListPrefixRequest, ListPrefixResponse};
+use protocol::placement::v1::{
+    Consistency, Item, ListPrefixRequest, ListPrefixResponse, SearchRequest,
+};
 use serde::Serialize;
 
 use super::arguments::List;
+use super::attributes::Columns;
 use crate::Error;
 use crate::flags::bytes;
 use crate::output::{ItemView, Output, escaped, shortened, table};
@@ -73,7 +76,7 @@ pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), E
     Ok(())
 }
 
-/// Reads all pages at the revision of the first, for a consistent listing.
+/// Reads all pages: at the revision of the first, for a consistent listing, unless they are found by a label.
 async fn read(session: &Session, list: &List, limit: usize) -> Result<Found, Error> {
     let mut found = Found {
         revision: list.revision,
@@ -105,10 +108,19 @@ async fn read(session: &Session, list: &List, limit: usize) -> Result<Found, Err
             keys_only: list.keys_only,
         };
         let send = async || {
-            session
-                .kv()
-                .list_prefix(session.request(request.clone()))
-                .await
+            let request = request.clone();
+            if list.label.is_none() {
+                return session.kv().list_prefix(session.request(request)).await;
+            }
+            let search = SearchRequest {
+                label: list.label.clone(),
+                prefix: request.prefix,
+                limit: request.limit,
+                after_key: request.after_key,
+                consistency: request.consistency,
+                keys_only: request.keys_only,
+            };
+            session.kv().search(session.request(search)).await
         };
         let page = session.call(Effect::Read, send).await?;
         found.add(page);
@@ -121,16 +133,18 @@ fn keys_table(items: &[Item]) -> String {
 }
 
 fn items_table(items: &[Item]) -> String {
+    let columns = Columns::of(items);
     let row = |item: &Item| {
-        vec![
+        let first = vec![
             escaped(&item.key),
             shortened(&item.value),
             item.version.to_string(),
             item.mod_revision.to_string(),
-        ]
+        ];
+        columns.row(first, item)
     };
     table(
-        &["KEY", "VALUE", "VERSION", "MODIFIED"],
+        &columns.header(&["KEY", "VALUE", "VERSION", "MODIFIED"]),
         items.iter().map(row),
     )
 }

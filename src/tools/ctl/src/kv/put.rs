@@ -1,16 +1,18 @@
-//! `placement-ctl kv put`
+//! `placement-ctl kv put`, `kv create` and `kv deadline`
 
 use std::io::Read;
 
 use bytes::Bytes;
 use protocol::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, PutRequest};
-use protocol::placement::v1::SetRequest;
+use protocol::placement::v1::{
+    self as native, SetDeadlineRequest, SetRequest, SetResponse, put_request, set_deadline_request,
+};
 use serde::Serialize;
 
-use super::arguments::{NewKey, Put};
+use super::arguments::{Attributes, NewDeadline, NewKey, Put};
 use crate::Error;
 use crate::flags::bytes;
-use crate::output::{Output, table};
+use crate::output::{Output, escaped, table};
 use crate::session::{Effect, Session};
 
 /// Bounds the read from standard input. No server accepts a larger value.
@@ -33,22 +35,50 @@ fn value_of(argument: &std::ffi::OsString) -> Result<Bytes, Error> {
 
 /// Writes one key that does not exist yet.
 pub async fn create(session: Session, output: &Output, new: &NewKey) -> Result<(), Error> {
-    let request = SetRequest {
-        key: bytes(&new.key),
-        value: value_of(&new.value)?,
+    let request = native::PutRequest {
         expected_mod_revision: Some(0),
+        ..request(&new.key, &new.value, &new.attributes)?
     };
-    let response = session
-        .wait(Effect::Write, session.kv().set(session.request(request)))
-        .await?;
+    let response = write(&session, request).await?;
     if !response.written {
         return Err(Error::Unfinished(format!(
             "key {} exists; `kv put` overwrites it",
             new.key.display()
         )));
     }
+    print_revision(output, response.revision)
+}
+
+/// Replaces the deadline of one key.
+pub async fn set_deadline(
+    session: Session,
+    output: &Output,
+    new: &NewDeadline,
+) -> Result<(), Error> {
+    use set_deadline_request::Deadline::{DueAfterMs, ExpireAfterMs, Never};
+    let key = bytes(&new.key);
+    let deadline =
+        (new.deadline.expire_after.map(ExpireAfterMs)).or(new.deadline.due_after.map(DueAfterMs));
+    let request = SetDeadlineRequest {
+        key: key.clone(),
+        expected_mod_revision: None,
+        deadline: deadline.or(Some(Never(new.never))),
+    };
+    let response = session
+        .wait(
+            Effect::Write,
+            session.kv().set_deadline(session.request(request)),
+        )
+        .await?;
+    if !response.written {
+        return Err(Error::NotFound(escaped(&key)));
+    }
+    print_revision(output, response.revision)
+}
+
+fn print_revision(output: &Output, revision: i64) -> Result<(), Error> {
     let written = Written {
-        revision: response.revision,
+        revision,
         lease: None,
     };
     Ok(output.print(&written, |it| {
@@ -56,14 +86,43 @@ pub async fn create(session: Session, output: &Output, new: &NewKey) -> Result<(
     })?)
 }
 
+fn request(
+    key: &std::ffi::OsString,
+    value: &std::ffi::OsString,
+    attributes: &Attributes,
+) -> Result<native::PutRequest, Error> {
+    use put_request::Deadline::{DueAfterMs, ExpireAfterMs};
+    let deadline = &attributes.deadline;
+    let mut request = native::PutRequest {
+        key: bytes(key),
+        value: value_of(value)?,
+        deadline: (deadline.expire_after.map(ExpireAfterMs)).or(deadline.due_after.map(DueAfterMs)),
+        ..native::PutRequest::default()
+    };
+    for label in &attributes.labels {
+        if request
+            .labels
+            .insert(label.name.clone(), label.value.clone())
+            .is_some()
+        {
+            return Err(Error::Center(format!(
+                "the label {:?} is given twice",
+                label.name
+            )));
+        }
+    }
+    Ok(request)
+}
+
 /// Writes one key.
 pub async fn run(session: Session, output: &Output, put: &Put) -> Result<(), Error> {
-    let value = value_of(&put.value)?;
+    let mut request = request(&put.key, &put.value, &put.attributes)?;
     let lease = match put.ttl {
         Some(ttl) => Some(grant(&session, ttl).await?),
         None => put.lease,
     };
-    let response = write(&session, bytes(&put.key), value, lease).await;
+    request.lease = lease.unwrap_or(0);
+    let response = write(&session, request).await;
     if let (
         Err(Error::Refused {
             outcome_unknown: false,
@@ -76,7 +135,7 @@ pub async fn run(session: Session, output: &Output, put: &Put) -> Result<(), Err
         revoke_unused(&session, id).await;
     }
     let written = Written {
-        revision: response?,
+        revision: response?.revision,
         lease: lease.map(|id| format!("{id:x}")),
     };
     let revision = written.revision.to_string();
@@ -86,33 +145,43 @@ pub async fn run(session: Session, output: &Output, put: &Put) -> Result<(), Err
     })?)
 }
 
-/// Returns the revision. The native service has no leases, so a put with one uses the etcd service.
-async fn write(
-    session: &Session,
-    key: Bytes,
-    value: Bytes,
-    lease: Option<i64>,
-) -> Result<i64, Error> {
-    let Some(lease) = lease else {
+/// Uses `Put` only for labels and deadlines. This program is upgraded before the members, and 0.8.0 lacks that method.
+async fn write(session: &Session, request: native::PutRequest) -> Result<SetResponse, Error> {
+    if request.deadline.is_some() || !request.labels.is_empty() {
+        return session
+            .wait(Effect::Write, session.kv().put(session.request(request)))
+            .await;
+    }
+    let native::PutRequest {
+        key,
+        value,
+        expected_mod_revision,
+        lease,
+        ..
+    } = request;
+    if lease == 0 {
         let request = SetRequest {
             key,
             value,
-            expected_mod_revision: None,
+            expected_mod_revision,
         };
-        let mut client = session.kv();
-        let setting = client.set(session.request(request));
-        return Ok(session.wait(Effect::Write, setting).await?.revision);
-    };
+        return session
+            .wait(Effect::Write, session.kv().set(session.request(request)))
+            .await;
+    }
     let request = PutRequest {
         key,
         value,
         lease,
         ..PutRequest::default()
     };
-    let mut client = session.etcd();
-    let putting = client.put(session.request(request));
-    let response = session.wait(Effect::Write, putting).await?;
-    Ok(response.header.map_or(0, |header| header.revision))
+    let response = session
+        .wait(Effect::Write, session.etcd().put(session.request(request)))
+        .await?;
+    Ok(SetResponse {
+        revision: response.header.map_or(0, |header| header.revision),
+        written: true,
+    })
 }
 
 async fn grant(session: &Session, ttl: i64) -> Result<i64, Error> {

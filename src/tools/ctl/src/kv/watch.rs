@@ -8,7 +8,9 @@ use protocol::etcdserverpb::watch_request::RequestUnion;
 use protocol::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use protocol::mvccpb::Event;
 use protocol::mvccpb::event::EventType;
-use protocol::placement::v1::Item;
+use protocol::placement::v1::key_event::Kind;
+use protocol::placement::v1::key_selector::Keys;
+use protocol::placement::v1::{self as native, Item, KeyEvent, KeySelector};
 use serde::Serialize;
 
 use super::arguments::WatchKeys;
@@ -20,7 +22,11 @@ use crate::session::{Effect, Session};
 /// Prints changes until interrupted. If no member is left to go on with, the error gives the revision to resume from.
 pub async fn run(session: Session, output: &Output, watch: &WatchKeys) -> Result<(), Error> {
     let (mut next, mut was_open) = (watch.from, false);
-    let following = async || follow(&session, output, watch, &mut next, &mut was_open).await;
+    // This program is upgraded before the members, and 0.8.0 has only etcd's watch.
+    let following = async || match watch.label {
+        Some(_) => follow_label(&session, output, watch, &mut next, &mut was_open).await,
+        None => follow(&session, output, watch, &mut next, &mut was_open).await,
+    };
     session
         .retrying(following)
         .await
@@ -91,10 +97,84 @@ async fn follow(
                 endpoint: session.endpoint().to_string(),
                 reason: "an event cannot be decoded".to_owned(),
             })?;
-            print(output, &event)?;
-            delivered = event.kv.map(|kv| kv.mod_revision);
+            let kind = if event.r#type() == EventType::Delete {
+                Kind::Delete
+            } else {
+                Kind::Put
+            };
+            let kv = event.kv.unwrap_or_default();
+            delivered = Some(kv.mod_revision);
+            let item = Item {
+                key: kv.key,
+                value: kv.value,
+                create_revision: kv.create_revision,
+                mod_revision: kv.mod_revision,
+                version: kv.version,
+                ..Item::default()
+            };
+            print(
+                output,
+                &KeyEvent {
+                    kind: kind.into(),
+                    item: Some(item),
+                    ..KeyEvent::default()
+                },
+            )?;
         }
         *next = resume_revision(*next, header, delivered);
+    }
+}
+
+/// Like [`follow`], for the keys that have a label or lose it.
+async fn follow_label(
+    session: &Session,
+    output: &Output,
+    watch: &WatchKeys,
+    next: &mut i64,
+    was_open: &mut bool,
+) -> Result<(), Error> {
+    let keys = match &watch.key {
+        Some(key) => Keys::Key(bytes(key)),
+        None => Keys::Prefix(bytes(&watch.prefix)),
+    };
+    let request = native::WatchRequest {
+        keys: Some(KeySelector { keys: Some(keys) }),
+        label: watch.label.clone(),
+        after_revision: (*next > 0).then(|| *next - 1),
+        ..native::WatchRequest::default()
+    };
+    let mut responses = session
+        .wait(
+            Effect::Read,
+            session.kv().watch(session.streaming_request(request)),
+        )
+        .await?;
+    *was_open = true;
+    let mut events = Vec::new();
+    loop {
+        let endpoint = session.endpoint().to_string();
+        let response = responses
+            .message()
+            .await
+            .map_err(|status| status.message().to_owned());
+        let response =
+            response.and_then(|response| response.ok_or_else(|| "the stream has ended".to_owned()));
+        let response = response.map_err(|reason| Error::Unreachable { endpoint, reason })?;
+        if response.compacted_revision > 0 {
+            return Err(Error::Compacted(response.compacted_revision));
+        }
+        // Only whole revisions are printed, so that none repeats at another member.
+        events.extend(response.events);
+        let whole = events.partition_point(|event| {
+            event
+                .item
+                .as_ref()
+                .is_none_or(|item| item.mod_revision <= response.revision)
+        });
+        events
+            .drain(..whole)
+            .try_for_each(|event| print(output, &event))?;
+        *next = response.revision + 1;
     }
 }
 
@@ -135,33 +215,29 @@ fn end_of(prefix: &[u8]) -> Bytes {
 struct ChangeView {
     event: &'static str,
     revision: i64,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    by_deadline: bool,
     #[serde(flatten)]
     item: ItemView,
 }
 
 /// Prints a change on one line.
-fn print(output: &Output, event: &Event) -> Result<(), Error> {
-    let Some(kv) = &event.kv else {
+fn print(output: &Output, event: &KeyEvent) -> Result<(), Error> {
+    let Some(kv) = &event.item else {
         return Ok(());
     };
-    let what = if event.r#type == i32::from(EventType::Delete) {
-        "delete"
-    } else {
-        "put"
+    let what = match event.kind() {
+        Kind::Put => "put",
+        Kind::Delete => "delete",
+        Kind::Unlabeled => "unlabeled",
     };
     let line = match output.format() {
         Some(Format::Json) => {
-            let item = Item {
-                key: kv.key.clone(),
-                value: kv.value.clone(),
-                create_revision: kv.create_revision,
-                mod_revision: kv.mod_revision,
-                version: kv.version,
-            };
             let change = ChangeView {
                 event: what,
                 revision: kv.mod_revision,
-                item: ItemView::new(&item, true),
+                by_deadline: event.by_deadline,
+                item: ItemView::new(kv, true),
             };
             printable_json(&serde_json::to_string(&change).map_err(io::Error::other)?)
         }

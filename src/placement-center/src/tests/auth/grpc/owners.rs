@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::tests::placement::grpc::rig::cluster;
+use protocol::etcdserverpb::{PutRequest, TxnRequest};
 use protocol::placement::v1::*;
 
 fn holder() -> Option<Holder> {

@@ -9,6 +9,7 @@ use frontend::server::grpc::rpc::Rpc;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, Value};
 use protocol::etcdserverpb::RangeRequest;
+use protocol::placement::v1::{KeySelector, PutRequest, WatchRequest, key_selector};
 use serde_json::json;
 use std::collections::BTreeSet;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -21,11 +22,11 @@ const WITHOUT_A_USER: &str = "AuthStatus Authenticate get_access log_in get_open
     get_health get_liveness get_liveness_check get_readiness get_readiness_check";
 /// In addition. Lists and events leave out what the user may not read, and it can change only its own leases.
 /// `Alarm` is called to raise one, and any user may list them.
-/// `Pipeline`, `Txn` and `Watch` get through without operations, and authorize each one that they carry.
+/// `Pipeline`, both `Txn` and etcd's `Watch` get through without operations, and authorize each one that they carry.
 const WITHOUT_A_ROLE: &str = "GetApiLevel Status MemberList UserGet log_out \
     get_status get_status_history get_leader list_members get_member check_member \
     LeaseGrant LeaseKeepAlive LeaseLeases LeaseRevoke LeaseTimeToLive grant_lease get_lease renew_lease revoke_lease \
-    ListClusters list_clusters follow_events Pipeline Txn Watch";
+    ListClusters list_clusters follow_events Pipeline Txn NativeTxn Watch";
 
 async fn start() -> Teams {
     let mut teams = Teams::start().await;
@@ -89,6 +90,19 @@ async fn walk(teams: &Teams, user: &str) -> BTreeSet<String> {
                 ..Default::default()
             }
             .encode_to_vec(),
+            // With every field filled, these two are invalid.
+            Rpc::NativePut => PutRequest {
+                key: "a".into(),
+                ..Default::default()
+            }
+            .encode_to_vec(),
+            Rpc::NativeWatch => WatchRequest {
+                keys: Some(KeySelector {
+                    keys: Some(key_selector::Keys::Key("a".into())),
+                }),
+                ..Default::default()
+            }
+            .encode_to_vec(),
             _ => filled(&method.unwrap().input(), case).encode_to_vec(),
         };
         let refusal = bounded(call(teams, rpc, user, message)).await.err();
@@ -96,7 +110,7 @@ async fn walk(teams: &Teams, user: &str) -> BTreeSet<String> {
             status.code() == Code::PermissionDenied
                 || status.message().contains("user name is empty")
         });
-        admitted.extend((!is_denied).then(|| rpc.method().to_owned()));
+        admitted.extend((!is_denied).then(|| format!("{rpc:?}")));
     }
     for (path, service, name) in gateway::PATHS {
         let service = pool.get_service_by_name(service).unwrap();
@@ -119,7 +133,11 @@ async fn walk(teams: &Teams, user: &str) -> BTreeSet<String> {
     operations.sort_by_key(|(.., operation)| operation["operationId"] == "log_out");
     for (method, path, operation) in operations {
         let (target, body) = example(path, operation, case);
-        let query = if target == "/v1/kv" { "?prefix=a" } else { "" };
+        let query = match operation["operationId"].as_str() {
+            Some("set_deadline") => "?never=true",
+            _ if target == "/v1/kv" => "?prefix=a",
+            _ => "",
+        };
         let line = format!("{} {target}{query}", method.to_uppercase());
         let is_denied = matches!(status_of(teams, user, &line, &body).await, 401 | 403);
         admitted

@@ -117,7 +117,11 @@ async fn metrics(
     );
     crate::maintenance::metrics::alarms(&mut page, &shared.raft);
     crate::maintenance::metrics::backups(&mut page, &parts.config.backup, &parts.maintenance);
-    leases(&mut page, parts.leases.published());
+    leases(
+        &mut page,
+        parts.leases.published(),
+        parts.config.limits.leases_max,
+    );
     brokers(
         &mut page,
         &shared.raft.published.placement,

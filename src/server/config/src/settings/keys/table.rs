@@ -178,9 +178,11 @@ pub const KEYS: &[Key] = keys! {
     "storage.large_values_raise_format" => field!(Switch, node.storage.large_values_raise_format),
     /// MiB of keys and values, old versions included, above which writes that grow the store are rejected.
     "storage.quota_mib" => mib!(node.storage.quota_bytes, 1..=16_777_216),
-    /// From 70 % of the quota on, compact the oldest history, even if another setting would keep it. The shipped
-    /// configuration files and the container image turn this on.
+    /// From 70 % of the quota on, compact the oldest history, even if another setting would keep it.
     "storage.compact_before_quota" => field!(Switch, node.storage.compact_before_quota),
+    /// How long no key expires or becomes due after the center has started or has had no leader for five seconds, so
+    /// that applications can renew their deadlines.
+    "storage.deadline_grace_ms" => millis!(node.storage.deadline_grace, 0..=86_400_000),
     /// Number of latest revisions that auto-compaction keeps; 0 disables it.
     "storage.auto_compaction_revisions" => number!(node.storage.auto_compaction_revisions: u64, 0..=1_000_000_000_000),
     /// Period of history that auto-compaction keeps; 0 disables it.

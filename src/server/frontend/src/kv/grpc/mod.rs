@@ -4,6 +4,7 @@ pub mod range_stream;
 
 use super::service::KvService;
 use crate::Grpc;
+use crate::error::ServiceError;
 use crate::server::grpc::call::Call;
 use crate::server::grpc::rpc::Rpc;
 use protocol::etcdserverpb::kv_server::Kv;
@@ -15,6 +16,10 @@ use protocol::metadata::SKIP_METADATA;
 use range_stream::ChunkStream;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
+
+/// The store's own fields of etcd's messages are set only by the native API, which checks how they are combined.
+const EXTENDED: ServiceError =
+    ServiceError::Invalid("the request has a field that etcd's API lacks");
 
 impl Grpc<KvService> {
     /// Completes a header in which the store has set only the revision.
@@ -49,6 +54,9 @@ impl Kv for Grpc<KvService> {
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
         let (call, request) = Call::etcd(&self.frontend, Rpc::Put, request)?;
+        if request.options.is_some() {
+            return call.finish_etcd(Err(EXTENDED));
+        }
         let reply = self.service.put(request, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| PutResponse {
             header: self.complete_header(reply.header),
@@ -70,6 +78,9 @@ impl Kv for Grpc<KvService> {
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
         let (call, request) = Call::etcd(&self.frontend, Rpc::Txn, request)?;
+        if state_machine::kv::has_extensions(&request) {
+            return call.finish_etcd(Err(EXTENDED));
+        }
         let reply = self.service.txn(request, call.deadline()).await;
         call.finish_etcd(reply.map(|reply| TxnResponse {
             header: self.complete_header(reply.header),

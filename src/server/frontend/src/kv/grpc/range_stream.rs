@@ -72,6 +72,7 @@ pub(super) async fn open(
             keys_max: CHUNK_KEYS_MAX,
             bytes_max,
             keys_only: request.keys_only,
+            ..PageRequest::default()
         },
         keys_left: usize::try_from(request.limit)
             .ok()

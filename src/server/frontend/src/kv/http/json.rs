@@ -11,10 +11,13 @@ use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use protocol::mvccpb;
-use protocol::placement::v1::{Consistency, Item, ListPrefixRequest};
+use protocol::placement::v1::{
+    Consistency, CountResponse, Item, Label, ListPrefixRequest, item::Deadline,
+};
 use rest_types::key::{Key, text};
 use serde::Serialize;
 use state_machine::kv::Page;
+use std::collections::BTreeMap;
 use utoipa::ToSchema;
 
 /// The bytes that are percent-encoded in a query.
@@ -61,11 +64,25 @@ pub struct KeyValue {
     /// The lease that the key is attached to, in hexadecimal; omitted if it has none.
     #[serde(skip_serializing_if = "Option::is_none")]
     lease: Option<String>,
+    /// Omitted if it has none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    labels: Option<BTreeMap<String, String>>,
+    /// When the key is deleted, in milliseconds since the Unix epoch by the center's clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at_ms: Option<i64>,
+    /// When the key gets the label `due=true`, likewise.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    due_at_ms: Option<i64>,
 }
 
 impl KeyValue {
     pub fn of(item: &Item, keys_only: bool) -> KeyValue {
         let value = (!keys_only).then_some(&item.value);
+        let (expires_at_ms, due_at_ms) = match item.deadline {
+            None => (None, None),
+            Some(Deadline::ExpiresAtMs(time)) => (Some(time), None),
+            Some(Deadline::DueAtMs(time)) => (None, Some(time)),
+        };
         KeyValue {
             key: Key::of(&item.key),
             value: value.and_then(|value| text(value)),
@@ -73,16 +90,15 @@ impl KeyValue {
             create_revision: item.create_revision,
             mod_revision: item.mod_revision,
             version: item.version,
-            lease: None,
+            lease: (item.lease != 0).then(|| shown(item.lease)),
+            labels: (!item.labels.is_empty()).then(|| item.labels.clone()),
+            expires_at_ms,
+            due_at_ms,
         }
     }
 
-    pub(crate) fn with_lease(stored: mvccpb::KeyValue, keys_only: bool) -> KeyValue {
-        let lease = lease_of(&stored);
-        KeyValue {
-            lease,
-            ..KeyValue::of(&item(stored), keys_only)
-        }
+    pub(crate) fn of_stored(stored: mvccpb::KeyValue, keys_only: bool) -> KeyValue {
+        KeyValue::of(&item(stored), keys_only)
     }
 }
 
@@ -127,36 +143,59 @@ pub(super) struct Keys {
     items: Vec<KeyValue>,
     /// Whether more keys follow.
     more: bool,
-    /// URL of the next page, at the same revision.
+    /// URL of the next page, which is at the same revision unless there is a label.
     next: Option<String>,
+    /// With `count`, the number of the keys. `items` is then empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    count: Option<u64>,
 }
 
 impl Keys {
     /// One page, with the link to the next one.
-    pub(super) fn page(page: Page, request: &ListPrefixRequest) -> Keys {
+    pub(super) fn page(page: Page, request: &ListPrefixRequest, label: Option<&Label>) -> Keys {
         let last = page.kvs.last().filter(|_| page.more);
-        let next = last.map(|last| next_page(request, &last.key, page.read_at));
-        let view = |stored| KeyValue::with_lease(stored, request.keys_only);
+        let next = last.map(|last| next_page(request, label, &last.key, page.read_at));
+        let view = |stored| KeyValue::of_stored(stored, request.keys_only);
         Keys {
             revision: page.read_at,
             items: page.kvs.into_iter().map(view).collect(),
             more: page.more,
             next,
+            count: None,
+        }
+    }
+
+    pub(super) fn counted(counted: CountResponse) -> Keys {
+        Keys {
+            revision: counted.revision,
+            items: Vec::new(),
+            more: false,
+            next: None,
+            count: Some(counted.count),
         }
     }
 }
 
-/// The URL that continues the request after a key, at the same revision.
-fn next_page(request: &ListPrefixRequest, after: &[u8], revision: i64) -> String {
+/// The URL that continues the request after a key: by its label, or at the same revision.
+fn next_page(
+    request: &ListPrefixRequest,
+    label: Option<&Label>,
+    after: &[u8],
+    revision: i64,
+) -> String {
     let escape = |bytes| percent_encode(bytes, ESCAPED);
     let (prefix, after) = (escape(&request.prefix), escape(after));
+    let selection = match label {
+        Some(label) => format!("label={}={}", label.name, escape(label.value.as_bytes())),
+        None => format!("revision={revision}"),
+    };
     let (limit, keys_only) = (request.limit, request.keys_only);
     let consistency = match request.consistency() {
         Consistency::Serializable => "&consistency=serializable",
         Consistency::Linearizable => "",
     };
     format!(
-        "/v1/kv?prefix={prefix}&limit={limit}&after={after}&keys_only={keys_only}&revision={revision}{consistency}"
+        "/v1/kv?prefix={prefix}&limit={limit}&after={after}&keys_only={keys_only}&{selection}{consistency}"
     )
 }
 
@@ -168,7 +207,7 @@ mod tests {
     use serde_json::{Value, json};
 
     fn to_json(item: &mvccpb::KeyValue, keys_only: bool) -> Value {
-        json!(KeyValue::with_lease(item.clone(), keys_only))
+        json!(KeyValue::of_stored(item.clone(), keys_only))
     }
 
     fn sample(key: &[u8], value: &[u8]) -> mvccpb::KeyValue {
@@ -179,6 +218,7 @@ mod tests {
             mod_revision: 5,
             version: 3,
             lease: 0,
+            attributes: None,
         }
     }
 
@@ -218,7 +258,7 @@ mod tests {
             consistency: Consistency::Serializable.into(),
             ..ListPrefixRequest::default()
         };
-        let next = Keys::page(page(true), &request).next.expect("a link");
+        let next = Keys::page(page(true), &request, None).next.expect("a link");
         let query = Query::parse(&next.parse().expect("a URI"), LIST);
         let query = query.expect("our own link");
         assert_eq!(query.bytes(AFTER), Some(&b"a&b=\xff+"[..]));
@@ -226,6 +266,6 @@ mod tests {
         assert_eq!(revision(&query).expect("a number"), 9);
         assert!(query.flag(KEYS_ONLY).expect("a flag"));
         assert!(query.serializable().expect("a word"));
-        assert_eq!(Keys::page(page(false), &request).next, None);
+        assert_eq!(Keys::page(page(false), &request, None).next, None);
     }
 }

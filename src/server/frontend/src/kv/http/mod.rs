@@ -1,6 +1,8 @@
 //! `/v1/kv`: the REST API of the key-value store. The handlers translate to the same service that gRPC uses.
 
+pub(crate) mod attributes;
 pub mod json;
+mod txn;
 
 use super::service::KvService;
 use crate::Http;
@@ -15,13 +17,15 @@ use crate::server::http::error::ApiError;
 use crate::server::http::layers;
 use crate::server::http::reference::{Api, Parameter, Values, about};
 use crate::server::http::shared::Changed;
+use attributes::{DUE_AFTER, EXPIRE_AFTER, LABEL, LABELS, NEVER};
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, Uri};
 use json::{KeyValue, Keys};
 use protocol::placement::v1::{
-    Consistency, DeleteRequest, GetRequest, ListPrefixRequest, SetRequest,
+    Consistency, CountRequest, DeleteRequest, GetRequest, ListPrefixRequest, PutRequest,
+    SetDeadlineRequest,
 };
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -47,13 +51,13 @@ const MIN_REVISION: Parameter = Parameter::new(
     Values::Number(0, i64::MAX as u64),
     "Waits until this member has applied this revision.",
 );
-const SESSION: Parameter = Parameter::new(
+pub const SESSION: Parameter = Parameter::new(
     fence::SESSION_METADATA,
     Values::Pattern("^[^/]+/.+/[0-9]{1,9}/[0-9]{1,18}$"),
     "Fences the write: it applies only while this broker registration is serving. Format: `kind/cluster/node/epoch`.",
 );
 
-const SHARD: Parameter = Parameter::new(
+pub const SHARD: Parameter = Parameter::new(
     fence::SHARD_METADATA,
     Values::Pattern("^[^/]+/[0-9]{1,9}/[0-9]{1,18}$"),
     "With `placement-session`: the broker must also lead this shard. Format: `group/number/leader_epoch`.",
@@ -62,7 +66,7 @@ const SHARD: Parameter = Parameter::new(
 const TTL: Parameter = Parameter::new(
     "ttl",
     Values::Number(1, state_machine::lease::TTL_MAX.cast_unsigned()),
-    "Attaches the key to a new lease of this many seconds. Excludes `lease`.",
+    "Attaches the key to a new lease of this many seconds, which other keys can share. Prefer `expire_after`.",
 );
 const LEASE: Parameter = Parameter::new(
     "lease",
@@ -75,8 +79,28 @@ const ALL: Parameter = Parameter::new(
     "Deletes every key in the store. Excludes `prefix`.",
 );
 
+const COUNT: Parameter = Parameter::new(
+    "count",
+    Values::Flag,
+    "Returns only the number of the keys, as `count`.",
+);
+const ONLY_VALUE: Parameter = Parameter::new(
+    "only_value",
+    Values::Flag,
+    "Replaces only the value of an existing key, which keeps its labels and its deadline or lease.",
+);
+
 const GET: &[Parameter] = &[RAW, REVISION, CONSISTENCY];
-pub(super) const LIST: &[Parameter] = &[PREFIX, LIMIT, AFTER, KEYS_ONLY, REVISION, CONSISTENCY];
+pub(super) const LIST: &[Parameter] = &[
+    PREFIX,
+    LIMIT,
+    AFTER,
+    KEYS_ONLY,
+    REVISION,
+    CONSISTENCY,
+    LABEL,
+    COUNT,
+];
 
 /// The state of the handlers.
 type Shared = Http<KvService>;
@@ -87,11 +111,15 @@ pub fn routes() -> Api<Shared> {
         .get(
             "/v1/kv",
             list,
-            about("list_keys", "Lists keys with their values, in byte order.")
-                .query(LIST)
-                .headers(&[MIN_REVISION])
-                .returns::<Keys>(200)
-                .fails(&[410]),
+            about(
+                "list_keys",
+                "Lists keys with their values, in byte order. With `label`, each page reads the \
+                 latest revision.",
+            )
+            .query(LIST)
+            .headers(&[MIN_REVISION])
+            .returns::<Keys>(200)
+            .fails(&[410]),
         )
         .delete(
             "/v1/kv",
@@ -123,14 +151,38 @@ pub fn routes() -> Api<Shared> {
             put,
             about(
                 "put_key",
-                "Writes a key. The body is the value. Without `ttl` or `lease`, the key no \
-                 longer expires.",
+                "Writes a key. The body is the value. The key loses the labels, the deadline and \
+                 the lease that the request does not give.",
             )
-            .query(&[TTL, LEASE])
+            .query(&[EXPIRE_AFTER, DUE_AFTER, LABELS, ONLY_VALUE, TTL, LEASE])
             .headers(&[IF_MATCH, IF_NONE_MATCH, SESSION, SHARD])
             .takes_bytes("The raw value.")
             .returns::<WrittenKey>(200)
             .fails(&[507]),
+        )
+        .patch(
+            path,
+            set_deadline,
+            about(
+                "set_deadline",
+                "Replaces only the deadline of a key, and takes the label `due` off. Works \
+                 above the quota.",
+            )
+            .needs_one_of(&[NEVER, EXPIRE_AFTER, DUE_AFTER])
+            .headers(&[IF_MATCH, SESSION, SHARD])
+            .returns::<Changed>(200),
+        )
+        .post(
+            "/v1/txn",
+            txn::run,
+            about(
+                "run_txn",
+                "Checks conditions, and runs one of two lists of operations, atomically.",
+            )
+            .headers(&[SESSION, SHARD])
+            .takes::<txn::Transaction>(txn::HINT)
+            .returns::<txn::TxnOutcome>(200)
+            .fails(&[404, 507]),
         )
         .delete(
             path,
@@ -192,7 +244,7 @@ async fn get(
     Ok(if raw {
         (tag, json::raw(item)).into_response()
     } else {
-        (tag, Json(KeyValue::with_lease(item, false))).into_response()
+        (tag, Json(KeyValue::of_stored(item, false))).into_response()
     })
 }
 
@@ -206,10 +258,14 @@ async fn put(
     let key = key_of(request.uri(), PATH)?.into();
     let expected_mod_revision = condition(&headers)?;
     let value = layers::read_body(request.into_body(), &shared.limits).await?;
-    let request = SetRequest {
+    let mut request = PutRequest {
         key,
         value,
         expected_mod_revision,
+        labels: attributes::labels(&query)?,
+        deadline: attributes::deadline(query.text(EXPIRE_AFTER), query.text(DUE_AFTER))?,
+        lease: 0,
+        only_value: query.flag(ONLY_VALUE)?,
     };
     let (service, deadline) = (&shared.service, shared.deadline());
     let granted = match ttl {
@@ -221,8 +277,8 @@ async fn put(
         None => None,
     };
     let lease = granted.or(lease);
-    let store = &shared.service;
-    let set = store.set_key(request, lease.unwrap_or(0), deadline).await;
+    request.lease = lease.unwrap_or(0);
+    let set = service.put_key(request, deadline).await;
     let is_unused = match &set {
         Ok(set) => !set.written,
         Err(failure) => failure.info().outcome == Outcome::NotApplied,
@@ -238,6 +294,30 @@ async fn put(
             revision: set.revision.cast_unsigned(),
             lease: lease.map(leases::shown),
         })),
+    }
+}
+
+async fn set_deadline(
+    State(shared): State<Shared>,
+    headers: HeaderMap,
+    uri: Uri,
+    query: Query,
+) -> Result<Json<Changed>, ApiError> {
+    let deadline = attributes::deadline(query.text(EXPIRE_AFTER), query.text(DUE_AFTER))?;
+    let expected_mod_revision = condition(&headers)?;
+    let request = SetDeadlineRequest {
+        key: key_of(&uri, PATH)?.into(),
+        expected_mod_revision,
+        deadline: Some(attributes::replacement(deadline, query.flag(NEVER)?)?),
+    };
+    let set = shared
+        .service
+        .move_deadline(request, shared.deadline())
+        .await?;
+    match expected_mod_revision {
+        _ if set.written => Ok(Changed::at(set.revision.cast_unsigned())),
+        Some(expected) => Err(condition_failed(expected)),
+        None => Err(json::key_not_found()),
     }
 }
 
@@ -324,10 +404,34 @@ async fn list(
         revision: json::revision(&query)?,
         keys_only: query.flag(KEYS_ONLY)?,
     };
+    let (label, counts) = (attributes::label(&query)?, query.flag(COUNT)?);
+    if (label.is_some() || counts) && request.revision != 0 {
+        return Err(ApiError::bad_request(
+            "a search or a count reads only the latest revision",
+            "omit revision",
+        ));
+    }
+    if counts && !request.after_key.is_empty() {
+        return Err(ApiError::bad_request("a count has no pages", "omit after"));
+    }
     let deadline = shared.deadline();
     shared.reached(&headers, deadline).await?;
-    let page = shared.service.list(request.clone(), deadline).await?;
-    Ok(Json(Keys::page(page, &request)))
+    if counts {
+        let request = CountRequest {
+            prefix: request.prefix,
+            label,
+            consistency: request.consistency,
+        };
+        return Ok(Json(Keys::counted(
+            shared.service.count_keys(request, deadline).await?,
+        )));
+    }
+    let checked = super::native::label(label.clone())?;
+    let page = shared
+        .service
+        .list(request.clone(), checked, deadline)
+        .await?;
+    Ok(Json(Keys::page(page, &request, label.as_ref())))
 }
 
 /// Rejects `/v1/kv/`, which names no key, for every method.

@@ -4,14 +4,18 @@
 //! proposed as they arrive. A read waits for all earlier operations, so it sees the stream's earlier writes; a write
 //! waits for an earlier read of the same key, so that read does not see it. A full window stops reading from the
 //! stream, which provides back-pressure.
+//!
+//! An operation that reads a range, or that must wait for something before it is proposed, runs as the unary call would
+//! when its turn comes. Later writes wait for it.
 
+mod admit;
 mod queue;
 mod reads;
 mod timer;
 
 use crate::error::{Outcome, ServiceError};
+use crate::kv::service::KvService;
 use crate::raft::Raft;
-use crate::raft::fence;
 use crate::server::grpc::call::Call;
 use bytes::Bytes;
 use futures::Stream;
@@ -28,14 +32,13 @@ use tokio::time::Instant;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Code, Status, Streaming};
 
-use super::translate;
-
 /// Operations admitted per poll, so that one stream does not hold a runtime worker for long.
 const ADMITTED_PER_POLL: usize = 256;
 
 /// The response stream of `Pipeline`.
 pub struct Pipeline {
     raft: Arc<Raft>,
+    service: Arc<KvService>,
     call: Call,
     /// `None` once the client has closed its side, or on shutdown.
     requests: Option<Streaming<PipelineRequest>>,
@@ -57,21 +60,23 @@ pub struct Pipeline {
 enum Waiting {
     /// The proposal queue is full.
     QueueFull(Bytes, WriteKind),
-    /// An earlier operation reads the key that this one writes.
+    /// An earlier operation may read what this one writes, or has not been proposed yet.
     Read(Kind),
 }
 
 impl Pipeline {
     pub(super) fn new(
-        raft: Arc<Raft>,
+        service: Arc<KvService>,
         call: Call,
         requests: Streaming<PipelineRequest>,
     ) -> Pipeline {
+        let raft = Arc::clone(&service.raft);
         let draining = Box::pin(raft.draining.clone().cancelled_owned());
         let abort = Box::pin(raft.abort.clone().cancelled_owned());
         Pipeline {
             deadline: call.deadline().at(),
             raft,
+            service,
             call,
             requests: Some(requests),
             final_status: Ok(()),
@@ -151,51 +156,6 @@ impl Pipeline {
         Poll::Ready(())
     }
 
-    fn admit(&mut self, kind: Kind) {
-        match kind {
-            Kind::Set(set) if self.reads.has_pending(&set.key) => {
-                self.waiting = Some(Waiting::Read(Kind::Set(set)))
-            }
-            Kind::Delete(delete) if self.reads.has_pending(&delete.key) => {
-                self.waiting = Some(Waiting::Read(Kind::Delete(delete)))
-            }
-            Kind::Set(set) => {
-                let command = self
-                    .raft
-                    .check_quota()
-                    .and_then(|()| translate::encode_set(set));
-                self.admit_command(command, WriteKind::Set);
-            }
-            Kind::Delete(delete) => {
-                self.admit_command(translate::encode_delete(delete), WriteKind::Delete)
-            }
-            Kind::Get(get) => match translate::get_range(get) {
-                Ok(range) => {
-                    let read = self.reads.admit_get(range);
-                    self.queue.push(self.deadline, Slot::Read(read));
-                }
-                Err(failure) => self.reject(failure),
-            },
-            Kind::Exists(exists) => match translate::exists_range(exists) {
-                Ok(range) => {
-                    let read = self.reads.admit_exists(range);
-                    self.queue.push(self.deadline, Slot::Read(read));
-                }
-                Err(failure) => self.reject(failure),
-            },
-        }
-    }
-
-    fn admit_command(&mut self, command: Result<Bytes, ServiceError>, kind: WriteKind) {
-        let checked = command
-            .and_then(fence::on_keys)
-            .and_then(|command| self.raft.check_size(&command).map(|()| command));
-        match checked {
-            Ok(command) => self.submit(command, kind),
-            Err(failure) => self.reject(failure),
-        }
-    }
-
     /// Proposes a command. If the proposal queue is full, the operation waits instead of failing.
     fn submit(&mut self, command: Bytes, kind: WriteKind) {
         match self.raft.submit(command.clone()) {
@@ -210,7 +170,11 @@ impl Pipeline {
     fn admit_waiting(&mut self) {
         match self.waiting.take() {
             None => {}
-            Some(Waiting::Read(kind)) => self.admit(kind),
+            Some(Waiting::Read(kind)) => {
+                // The operations before it may have taken a whole timeout each.
+                self.deadline = Instant::now() + self.raft.limits.request_timeout;
+                self.admit(kind)
+            }
             Some(Waiting::QueueFull(..)) if self.timer.has_passed(self.deadline) => {
                 let forming = self.raft.check_formed().err();
                 self.reject(forming.unwrap_or(consensus::ProposeError::Overloaded.into()))

@@ -1,24 +1,16 @@
-//! Converts native requests to the store's and its replies to native responses. No waiting, no I/O.
+//! Converts native reads to the store's, and their results to native responses. No waiting, no I/O.
 
 use crate::error::ServiceError;
 use crate::kv::grpc::range_stream::successor;
-use crate::raft::reply::replies;
 use bytes::Bytes;
-use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use protocol::etcdserverpb::request_op::Request;
-use protocol::etcdserverpb::response_op::Response;
-use protocol::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RangeResponse, RequestOp,
-    ResponseHeader, TxnRequest, TxnResponse,
-};
+use protocol::etcdserverpb::{RangeRequest, RangeResponse, ResponseHeader};
 use protocol::mvccpb::KeyValue;
+use protocol::placement::v1::key_selector::Keys;
 use protocol::placement::v1::{
-    Consistency, DeleteRequest, DeleteResponse, ExistsRequest, ExistsResponse, GetRequest,
-    GetResponse, Item, ListPrefixRequest, ListPrefixResponse, SetRequest, SetResponse,
+    self as native, Consistency, ExistsRequest, ExistsResponse, GetRequest, GetResponse, Item,
+    KeySelector, ListPrefixRequest, ListPrefixResponse, SearchRequest,
 };
-use state_machine::kv::prefix_end;
-use state_machine::kv::{self, PageRequest};
-use state_machine::machine::{self, Reply};
+use state_machine::kv::{self, Action, Attributes, Label, PageRequest, prefix_end};
 
 /// Default keys per page.
 const PAGE_KEYS_DEFAULT: u32 = 1000;
@@ -28,97 +20,13 @@ const PAGE_KEYS_MAX: u32 = 10_000;
 /// that clients accept.
 const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Checks a write and encodes it as a command.
-pub(super) fn encode_set(request: SetRequest) -> Result<Bytes, ServiceError> {
-    encode_leased_set(request, 0)
-}
-
-/// Like [`encode_set`], and attaches the key to `lease` unless that is 0.
-pub(super) fn encode_leased_set(request: SetRequest, lease: i64) -> Result<Bytes, ServiceError> {
-    let put = PutRequest {
-        key: request.key,
-        value: request.value,
-        lease,
-        ..PutRequest::default()
-    };
-    kv::check_put(&put)?;
-    Ok(match request.expected_mod_revision {
-        None => machine::encode_put(put),
-        Some(expected) => machine::encode_txn(compare_and(
-            put.key.clone(),
-            expected,
-            Request::RequestPut(put),
-        )?),
-    })
-}
-
-/// Checks a delete and encodes it as a command.
-pub(super) fn encode_delete(request: DeleteRequest) -> Result<Bytes, ServiceError> {
-    let delete = DeleteRangeRequest {
-        key: request.key,
-        ..DeleteRangeRequest::default()
-    };
-    kv::check_delete_range(&delete)?;
-    Ok(match request.expected_mod_revision {
-        None => machine::encode_delete_range(delete),
-        Some(expected) => machine::encode_txn(compare_and(
-            delete.key.clone(),
-            expected,
-            Request::RequestDeleteRange(delete),
-        )?),
-    })
-}
-
-/// A transaction that runs `operation` if the key was last changed at `expected`.
-fn compare_and(key: Bytes, expected: i64, operation: Request) -> Result<TxnRequest, ServiceError> {
-    if expected < 0 {
-        return Err(ServiceError::Invalid("expected_mod_revision is negative"));
-    }
-    let compare = Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Mod.into(),
-        key,
-        target_union: Some(TargetUnion::ModRevision(expected)),
-        ..Compare::default()
-    };
-    Ok(TxnRequest {
-        compare: vec![compare],
-        success: vec![RequestOp {
-            request: Some(operation),
-        }],
-        failure: Vec::new(),
-    })
-}
-
-// The replies to the commands of `encode_set` and `encode_delete`.
-replies! { Reply, ():
-    SetResponse {
-        Reply::Put(put) => SetResponse { revision: revision(put?.header), written: true },
-        Reply::Txn(txn) => txn.map(|txn| SetResponse { revision: revision(txn.header), written: txn.succeeded })?,
-    }
-    DeleteResponse {
-        Reply::DeleteRange(delete) => {
-            let delete = delete?;
-            DeleteResponse { revision: revision(delete.header), deleted: delete.deleted > 0 }
-        },
-        Reply::Txn(txn) => txn.map(|txn| DeleteResponse { revision: revision(txn.header), deleted: deleted_any(&txn) })?,
-    }
-}
-
-fn deleted_any(txn: &TxnResponse) -> bool {
-    let first = txn
-        .responses
-        .first()
-        .and_then(|operation| operation.response.as_ref());
-    matches!(first, Some(Response::ResponseDeleteRange(delete)) if delete.deleted > 0)
-}
-
 /// Builds the range request for a `Get`.
 pub(super) fn get_range(request: GetRequest) -> Result<RangeRequest, ServiceError> {
     let range = RangeRequest {
         serializable: is_serializable(request.consistency)?,
         key: request.key,
         revision: checked_revision(request.revision)?,
+        with_attributes: true,
         ..RangeRequest::default()
     };
     kv::check_range(&range)?;
@@ -180,8 +88,41 @@ pub(super) fn list_page(request: ListPrefixRequest) -> Result<(PageRequest, bool
         keys_max: usize::try_from(limit).unwrap_or(usize::MAX),
         bytes_max: PAGE_BYTES_MAX,
         keys_only: request.keys_only,
+        with_attributes: true,
+        label: None,
     };
     Ok((page, serializable))
+}
+
+/// Splits a `Search` into the listing that it narrows, and its label.
+pub(super) fn search(request: SearchRequest) -> Result<(ListPrefixRequest, Label), ServiceError> {
+    let label = label(request.label)?.ok_or(ServiceError::Invalid("a search needs a label"))?;
+    let list = ListPrefixRequest {
+        prefix: request.prefix,
+        limit: request.limit,
+        after_key: request.after_key,
+        consistency: request.consistency,
+        revision: 0,
+        keys_only: request.keys_only,
+    };
+    Ok((list, label))
+}
+
+/// Checks a label, if there is one.
+pub(crate) fn label(label: Option<native::Label>) -> Result<Option<Label>, ServiceError> {
+    Ok(label
+        .map(|label| Label::new(&label.name, &label.value))
+        .transpose()?)
+}
+
+/// Key and range end of the selected keys.
+pub(super) fn selected(selector: Option<KeySelector>) -> Result<(Bytes, Bytes), ServiceError> {
+    match selector.and_then(|selector| selector.keys) {
+        Some(Keys::Key(key)) if key.is_empty() => Err(kv::Rejection::EmptyKey.into()),
+        Some(Keys::Key(key)) => Ok((key, Bytes::new())),
+        Some(Keys::Prefix(prefix)) => Ok(prefix_range(prefix)),
+        None => Err(ServiceError::Invalid("neither a key nor a prefix is given")),
+    }
 }
 
 /// Builds the response to a `ListPrefix`.
@@ -205,16 +146,24 @@ pub fn prefix_range(prefix: Bytes) -> (Bytes, Bytes) {
 }
 
 pub fn item(kv: KeyValue) -> Item {
+    let attributes = Attributes::of(&kv);
+    let deadline = attributes.deadline().map(|deadline| match deadline.action {
+        Action::Expire => native::item::Deadline::ExpiresAtMs(deadline.time_ms.cast_signed()),
+        Action::BecomeDue => native::item::Deadline::DueAtMs(deadline.time_ms.cast_signed()),
+    });
     Item {
+        labels: attributes.pairs().collect(),
+        deadline,
         key: kv.key,
         value: kv.value,
         create_revision: kv.create_revision,
         mod_revision: kv.mod_revision,
         version: kv.version,
+        lease: kv.lease,
     }
 }
 
-fn is_serializable(consistency: i32) -> Result<bool, ServiceError> {
+pub(super) fn is_serializable(consistency: i32) -> Result<bool, ServiceError> {
     match Consistency::try_from(consistency) {
         Ok(Consistency::Linearizable) => Ok(false),
         Ok(Consistency::Serializable) => Ok(true),
@@ -230,7 +179,7 @@ fn checked_revision(revision: i64) -> Result<i64, ServiceError> {
     }
 }
 
-fn revision(header: Option<ResponseHeader>) -> i64 {
+pub(super) fn revision(header: Option<ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
@@ -307,19 +256,6 @@ mod tests {
         );
         assert_eq!(
             get("", 0, 0),
-            Err(ServiceError::Refused(kv::Rejection::EmptyKey))
-        );
-        let set = SetRequest {
-            key: "k".into(),
-            expected_mod_revision: Some(-1),
-            ..SetRequest::default()
-        };
-        assert_eq!(
-            encode_set(set),
-            Err(ServiceError::Invalid("expected_mod_revision is negative"))
-        );
-        assert_eq!(
-            encode_delete(DeleteRequest::default()),
             Err(ServiceError::Refused(kv::Rejection::EmptyKey))
         );
     }

@@ -27,9 +27,19 @@ pub enum Kind {
     BidiStream,
 }
 
+/// The name in the .proto file of a row `Variant` or `Variant as Name`.
+macro_rules! method_name {
+    ($name:ident) => {
+        stringify!($name)
+    };
+    ($variant:ident $name:ident) => {
+        stringify!($name)
+    };
+}
+
 macro_rules! rpcs {
     (
-        $($service:literal { $($method:ident: $rule:ident, $kind:ident $(, $($operation:ident)+)?;)* })*
+        $($service:literal { $($method:ident $(as $name:ident)?: $rule:ident, $kind:ident $(, $($operation:ident)+)?;)* })*
         REST only { $($rest_rule:ident: $($rest_operation:ident)+;)* }
     ) => {
         /// The access rule of the REST operation with this id.
@@ -41,21 +51,21 @@ macro_rules! rpcs {
             }
         }
 
-        /// An RPC, named as in its .proto file.
+        /// An RPC, named as in its .proto file unless another service has that name too.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Rpc {
             $($($method,)*)*
         }
 
         /// Service, method, rule and kind, in the order of [`Rpc`].
-        const TABLE: &[(&str, &str, Rule, Kind)] = &[$($(($service, stringify!($method), $rule, Kind::$kind),)*)*];
+        const TABLE: &[(&str, &str, Rule, Kind)] = &[$($(($service, method_name!($method $($name)?), $rule, Kind::$kind),)*)*];
 
         impl Rpc {
             pub const ALL: [Rpc; TABLE.len()] = [$($(Rpc::$method,)*)*];
 
             pub(crate) fn from_path(path: &str) -> Option<Rpc> {
                 match path {
-                    $($(concat!("/", $service, "/", stringify!($method)) => Some(Rpc::$method),)*)*
+                    $($(concat!("/", $service, "/", method_name!($method $($name)?)) => Some(Rpc::$method),)*)*
                     _ => None,
                 }
             }
@@ -79,6 +89,12 @@ rpcs! {
         Exists: USER, Unary;
         ListPrefix: USER, Unary;
         Pipeline: USER, BidiStream;
+        NativePut as Put: USER, Unary;
+        SetDeadline: USER, Unary, set_deadline;
+        Search: USER, Unary;
+        Count: USER, Unary;
+        NativeTxn as Txn: USER, Unary, run_txn;
+        NativeWatch as Watch: USER, ServerStream;
     }
     "etcdserverpb.Watch" {
         Watch: USER, BidiStream, watch_keys;
@@ -175,6 +191,8 @@ rpcs! {
         CommitOffsets: CONSUME, Unary;
         LeaveConsumerGroups: CONSUME, Unary;
         SeekOffset: CONSUME, Unary;
+        StoreOffsets: CONSUME, Unary, store_offsets;
+        GetOffsets: CONSUME, Query, get_offsets;
         ReportExtents: BROKER, Unary;
     }
     "placement.v1.CoordinationService" {
@@ -277,6 +295,9 @@ impl Rpc {
                 | Get
                 | Exists
                 | ListPrefix
+                | Search
+                | Count
+                | NativeWatch
                 | Watch
                 | LeaseTimeToLive
                 | LeaseLeases

@@ -84,7 +84,7 @@ pub(super) async fn parse_query(
 /// The decoded query of one request. As an extractor, it holds only parameters that the route's description names.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
-    values: BTreeMap<String, Vec<u8>>,
+    values: BTreeMap<String, Vec<Vec<u8>>>,
 }
 
 impl<S: Sync> FromRequestParts<S> for Query {
@@ -96,7 +96,8 @@ impl<S: Sync> FromRequestParts<S> for Query {
 }
 
 impl Query {
-    /// Parses `name=value` pairs (`+` is a space, as in forms); only `known` ones, each at most once.
+    /// Parses `name=value` pairs (`+` is a space, as in forms); only `known` ones, each at most once unless it is a
+    /// list.
     pub fn parse(uri: &Uri, known: &[Parameter]) -> Result<Query, ApiError> {
         Query::parse_for(&Method::GET, uri, known)
     }
@@ -104,7 +105,7 @@ impl Query {
     /// Like [`Query::parse`]. A `method` that changes something also refuses a flag such as `all=`, which a script
     /// sends for `all=$UNSET`, and which must not delete everything.
     fn parse_for(method: &Method, uri: &Uri, known: &[Parameter]) -> Result<Query, ApiError> {
-        let mut values = BTreeMap::new();
+        let mut values = BTreeMap::<String, Vec<Vec<u8>>>::new();
         for pair in uri
             .query()
             .unwrap_or_default()
@@ -129,7 +130,9 @@ impl Query {
                 return Err(invalid_value(*parameter, b"", "true or false".to_owned()));
             }
             let value = decode(&value.replace('+', " "))?;
-            if values.insert(name.clone(), value).is_some() {
+            let given = values.entry(name.clone()).or_default();
+            given.push(value);
+            if given.len() > 1 && !matches!(parameter.values, Values::List(_)) {
                 return Err(ApiError::bad_request(
                     format!("parameter {name} is given twice"),
                     "give each parameter once",
@@ -141,7 +144,12 @@ impl Query {
 
     /// The raw bytes of a parameter.
     pub fn bytes(&self, parameter: Parameter) -> Option<&[u8]> {
-        self.values.get(parameter.name).map(Vec::as_slice)
+        self.all(parameter).first().map(Vec::as_slice)
+    }
+
+    /// Every value of a parameter, in order.
+    pub fn all(&self, parameter: Parameter) -> &[Vec<u8>] {
+        self.values.get(parameter.name).map_or(&[], Vec::as_slice)
     }
 
     /// A parameter as text, with invalid UTF-8 replaced.

@@ -56,7 +56,7 @@ proptest! {
     ) {
         let compacted = swept + more;
         let sweep = sweep.filter(|_| compacted >= 0).map(|(main, sub)| Sweep { target: compacted, next: Position { main, sub } });
-        let meta = Meta { revision: compacted.max(0) + most, compacted, swept, sweep, logical_bytes, keys };
+        let meta = Meta { revision: compacted.max(0) + most, compacted, swept, sweep, logical_bytes, keys, deadlines: keys / 2, deadlines_since_ms: (keys / 2).min(7) };
         prop_assert_eq!(Meta::decode(&meta.encode()), Ok(meta));
     }
 

@@ -10,7 +10,7 @@ proptest! {
         version in 1..=i64::MAX, lease in 0..=i64::MAX, value in vec(any::<u8>(), 0..40),
     ) {
         let mod_revision = create_revision + age;
-        let record = Record { create_revision, mod_revision, sub, version, lease, value: Value::Inline(&value) };
+        let record = Record { create_revision, mod_revision, sub, version, lease, attributes: Attributes::default(), value: Value::Inline(&value) };
         let bytes = record.encode();
         prop_assert_eq!(Record::decode(CURRENT, &bytes), Ok(record));
         prop_assert_eq!(Record::decode_version(HISTORY, &bytes), Ok(Some(record)));
@@ -22,14 +22,14 @@ proptest! {
         is_tombstone: bool, replaces: bool,
     ) {
         let replaced = (replaces || is_tombstone).then_some(Replaced { position: Position { main, sub }, value_bytes });
-        let change = Change { key: &key, is_tombstone, replaced };
+        let change = Change { key: &key, is_tombstone, by_deadline: main % 2 == 0, replaced };
         let mut bytes = Vec::new();
         change.encode(&mut bytes);
         prop_assert_eq!(Change::decode(&bytes), Ok(change));
     }
 
     #[test]
-    fn decoding_arbitrary_bytes_does_not_panic(kind in 0..4_u8, rest in vec(any::<u8>(), 0..60)) {
+    fn decoding_arbitrary_bytes_does_not_panic(kind in 0..9_u8, rest in vec(any::<u8>(), 0..60)) {
         let bytes = [&[kind][..], &rest].concat();
         let _ = Record::decode(CURRENT, &bytes);
         let _ = Record::decode_version(HISTORY, &bytes);
@@ -73,6 +73,7 @@ fn corrupt_records_are_rejected() {
 #[test]
 fn small_record_has_small_header() {
     let record = Record {
+        attributes: Attributes::default(),
         create_revision: 100,
         mod_revision: 120,
         sub: 0,

@@ -189,7 +189,7 @@ fn read_costs(scene: &Scene, old: i64) -> Vec<(String, usize)> {
             revision,
             keys_max: 5,
             bytes_max: usize::MAX,
-            keys_only: false,
+            ..PageRequest::default()
         };
         let read = || reader.page(&scene.view(), &request).expect("a page");
         costs.push((format!("{when} uncounted page"), rows(read)));

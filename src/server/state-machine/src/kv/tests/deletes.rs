@@ -4,7 +4,7 @@ use super::fixture::{Command, Fixture, Outcome};
 use crate::kv::event::{Collector, NewEvent};
 use crate::kv::record::{Record, Value};
 use crate::kv::testing::{delete, op, put, range, txn};
-use crate::kv::{HISTORY, Interest, Rejection, ReplayRequest, replay};
+use crate::kv::{Attributes, HISTORY, Interest, Rejection, ReplayRequest, replay};
 use bytes::Bytes;
 use protocol::etcdserverpb::{DeleteRangeRequest, RangeRequest};
 
@@ -114,6 +114,7 @@ fn revisions_beyond_the_limit_of_a_batch_are_not_buffered_for_watchers() {
         for key in [b"a", b"b"] {
             if events.is_enabled() {
                 let previous = Record {
+                    attributes: Attributes::default(),
                     create_revision: 1,
                     mod_revision: 1,
                     sub: 0,
@@ -122,6 +123,7 @@ fn revisions_beyond_the_limit_of_a_batch_are_not_buffered_for_watchers() {
                     value: Value::Inline(&vec![0; bytes]),
                 };
                 let event = NewEvent {
+                    by_deadline: false,
                     key,
                     revision,
                     version: None,

@@ -209,6 +209,11 @@ impl Fixture {
         let history = self.dump(HISTORY);
         let changes = self.dump(REVISION);
         let mut large = self.dump(LARGE);
+        let mut attribute_bytes = self.check_index(&current);
+        for row in current.values().chain(history.values()) {
+            let record = Record::decode_version(HISTORY, row).expect("a version");
+            attribute_bytes += record.map_or(0, |record| record.attributes.0.len() as u64);
+        }
         let mut value = |record: Record<'_>| match record.value {
             Value::Inline(value) => value.to_vec(),
             Value::Separate { .. } => {
@@ -275,7 +280,7 @@ impl Fixture {
             .sum();
         assert_eq!(
             self.published.logical_bytes(),
-            bytes,
+            bytes + attribute_bytes,
             "logical bytes are those of the versions"
         );
         assert_eq!(
@@ -293,6 +298,32 @@ impl Fixture {
             );
         }
         versions
+    }
+
+    /// Checks that the index has exactly the rows of the current versions. Returns their logical size.
+    fn check_index(&self, current: &BTreeMap<Vec<u8>, Vec<u8>>) -> u64 {
+        let (mut expected, mut deadlines) = (Vec::new(), 0);
+        for (key, row) in current {
+            let attributes = Record::decode(CURRENT, row).expect("a record").attributes;
+            expected.extend(
+                attributes
+                    .labels()
+                    .map(|label| [b"L", label, &key[..]].concat()),
+            );
+            if let Some(deadline) = attributes.deadline() {
+                expected.push([&b"D"[..], &deadline.time_ms.to_be_bytes(), &key[..]].concat());
+                deadlines += 1;
+            }
+        }
+        expected.sort();
+        let rows = self.dump(META).into_keys().filter(|row| index::is_row(row));
+        assert_eq!(
+            rows.collect::<Vec<_>>(),
+            expected,
+            "the index has the rows of the current versions"
+        );
+        assert_eq!(self.published.deadlines.count(), deadlines);
+        expected.iter().map(|row| row.len() as u64 + 16).sum()
     }
 
     fn check_counts(&self, current: &BTreeMap<Vec<u8>, Vec<u8>>) {

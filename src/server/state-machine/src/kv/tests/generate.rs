@@ -83,6 +83,7 @@ pub(super) fn range_request() -> impl Strategy<Value = RangeRequest> {
                 max_mod_revision: bounds.1,
                 min_create_revision: bounds.2,
                 max_create_revision: bounds.3,
+                with_attributes: false,
             },
         )
 }
@@ -112,6 +113,7 @@ fn put_request() -> impl Strategy<Value = PutRequest> {
             prev_kv,
             ignore_value,
             ignore_lease,
+            options: None,
         },
     )
 }
@@ -146,6 +148,7 @@ fn compare() -> impl Strategy<Value = Compare> {
             key,
             target_union,
             range_end,
+            count: None,
         })
 }
 

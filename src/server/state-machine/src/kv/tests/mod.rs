@@ -1,5 +1,6 @@
 //! Tests of the store as a whole, on the in-memory engine.
 
+mod attributes;
 mod corruption;
 mod costs;
 mod deletes;

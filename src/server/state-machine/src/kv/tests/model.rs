@@ -161,6 +161,7 @@ impl Model {
                 r.value.clone()
             },
             lease: 0,
+            attributes: None,
         };
         self.change(&r.key, Some(kv));
         PutResponse {

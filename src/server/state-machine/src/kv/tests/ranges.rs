@@ -5,8 +5,10 @@ use crate::kv::testing::{compact, copy, range};
 use crate::kv::{PageRequest, ReadFailure, Rejection};
 use protocol::etcdserverpb::range_request::{SortOrder, SortTarget};
 use protocol::etcdserverpb::{RangeRequest, RangeResponse};
-use protocol::mvccpb::KeyValue;
 use std::assert_matches;
+
+/// What a response counts for each key beyond its name and value. Members of all releases must agree on it.
+const KEY_BYTES: usize = 96;
 
 fn keys(response: &RangeResponse) -> Vec<String> {
     response
@@ -312,7 +314,7 @@ fn pages_concatenate_to_full_range() {
             revision,
             keys_max: 2,
             bytes_max: usize::MAX,
-            keys_only: false,
+            ..PageRequest::default()
         };
         let is_last = (0..9).any(|_| {
             let page = fixture
@@ -387,7 +389,7 @@ fn oversized_response_fails() {
     for request in requests {
         let result = fixture.range(&request).expect("a range");
         let memory = result.kvs.iter().map(|kv| kv.key.len() + kv.value.len());
-        let memory = memory.sum::<usize>() + result.kvs.len() * size_of::<KeyValue>();
+        let memory = memory.sum::<usize>() + result.kvs.len() * KEY_BYTES;
         assert!(
             fixture.range_within(&request, memory).is_ok(),
             "{request:?}"
@@ -400,11 +402,7 @@ fn oversized_response_fails() {
         limit: 1,
         ..by(SortTarget::Value, SortOrder::Ascend)
     };
-    assert!(
-        fixture
-            .range_within(&one, 4 * size_of::<KeyValue>())
-            .is_ok()
-    );
+    assert!(fixture.range_within(&one, 4 * KEY_BYTES).is_ok());
     let counted = RangeRequest {
         count_only: true,
         ..everything

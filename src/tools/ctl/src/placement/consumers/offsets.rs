@@ -80,8 +80,8 @@ fn parse(text: &str) -> Result<Vec<CommittedOffset>, Error> {
         if !line.trim().is_empty() {
             offsets.push(entry(line).ok_or_else(|| {
                 Error::Center(format!(
-                    "line {number} is not GROUP,SHARD,OFFSET with two whole numbers from 0, such as orders,0,42; \
-                     nothing was stored"
+                    "line {number} is not GROUP,SHARD,OFFSET with two whole numbers from 0, \
+                     such as orders,0,42; nothing was stored"
                 ))
             })?);
         }

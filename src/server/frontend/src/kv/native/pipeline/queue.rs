@@ -8,8 +8,10 @@ use crate::kv::native::translate;
 use crate::raft::Raft;
 use crate::raft::reply::typed;
 use crate::raft::{PendingWrite, permitted};
+use futures::future::BoxFuture;
+use prost::Message;
 use protocol::placement::v1 as pb;
-use protocol::placement::v1::operation_result::Result as Answer;
+pub(super) use protocol::placement::v1::operation_result::Result as Answer;
 use protocol::placement::v1::{OperationError, OperationResult};
 use state_machine::auth::AccessRequest;
 use state_machine::kv;
@@ -29,6 +31,7 @@ const RESULT_BYTES_MAX: usize = 1024 * 1024;
 pub(super) enum WriteKind {
     Set,
     Delete,
+    Txn,
 }
 
 #[derive(Clone, Copy)]
@@ -42,11 +45,15 @@ pub(super) enum Slot {
     Done(OperationResult),
     Write(PendingWrite, WriteKind),
     Read(Read),
+    /// It is first polled at the front of the queue.
+    Call(BoxFuture<'static, OperationResult>),
 }
 
 #[derive(Default)]
 pub(super) struct Queue {
     slots: VecDeque<(Instant, Slot)>,
+    /// How many of them are calls.
+    calls: usize,
 }
 
 impl Queue {
@@ -60,19 +67,27 @@ impl Queue {
 
     /// Appends an operation that must complete by `deadline`.
     pub(super) fn push(&mut self, deadline: Instant, slot: Slot) {
+        self.calls += usize::from(matches!(slot, Slot::Call(_)));
         self.slots.push_back((deadline, slot));
     }
 
+    pub(super) fn has_call(&self) -> bool {
+        self.calls > 0
+    }
+
+    /// A call keeps its own deadline.
     pub(super) fn front_deadline(&self) -> Option<Instant> {
-        self.slots.front().map(|(deadline, _)| *deadline)
+        let (deadline, slot) = self.slots.front()?;
+        (!matches!(slot, Slot::Call(_))).then_some(*deadline)
     }
 
     /// Fails all pending operations because of shutdown.
     pub(super) fn stop(&mut self) {
+        self.calls = 0;
         for (_, slot) in &mut self.slots {
             let outcome = match slot {
                 Slot::Done(_) => continue,
-                Slot::Write(..) => Outcome::Unknown,
+                Slot::Write(..) | Slot::Call(_) => Outcome::Unknown,
                 Slot::Read(_) => Outcome::NotApplied,
             };
             *slot = Slot::Done(failed(ServiceError::Stopping(outcome)));
@@ -131,6 +146,15 @@ impl Queue {
                     failed(ServiceError::TimedOut(Outcome::NotApplied))
                 }
                 Slot::Read(_) => break,
+                // Its result may fill a message.
+                Slot::Call(_) if !results.is_empty() => break,
+                Slot::Call(call) => match call.as_mut().poll(task) {
+                    Poll::Ready(result) => {
+                        self.calls -= 1;
+                        result
+                    }
+                    Poll::Pending => break,
+                },
             };
             self.slots.pop_front();
             bytes += value_bytes(&result);
@@ -150,11 +174,16 @@ fn write_result(reply: Result<Reply, consensus::ProposeError>, kind: WriteKind) 
     {
         audit_denial(&"write in a pipeline", failure);
     }
-    let outcome = reply.and_then(|reply| match kind {
+    result(reply.and_then(|reply| answer(reply, kind)))
+}
+
+/// The result of a write of this kind.
+pub(super) fn answer(reply: Reply, kind: WriteKind) -> Result<Answer, ServiceError> {
+    match kind {
         WriteKind::Set => typed(reply).map(Answer::Set),
         WriteKind::Delete => typed(reply).map(Answer::Delete),
-    });
-    result(outcome)
+        WriteKind::Txn => typed(reply).map(Answer::Txn),
+    }
 }
 
 fn read_result(raft: &Raft, read: &Read, view: &View) -> OperationResult {
@@ -170,7 +199,7 @@ fn read_result(raft: &Raft, read: &Read, view: &View) -> OperationResult {
     }))
 }
 
-fn result(outcome: Result<Answer, ServiceError>) -> OperationResult {
+pub(super) fn result(outcome: Result<Answer, ServiceError>) -> OperationResult {
     match outcome {
         Ok(outcome) => OperationResult {
             result: Some(outcome),
@@ -203,7 +232,7 @@ pub(super) fn is_error(result: &OperationResult) -> bool {
 
 fn value_bytes(result: &OperationResult) -> usize {
     match &result.result {
-        Some(Answer::Get(get)) => get.item.as_ref().map_or(0, |item| item.value.len()),
+        Some(Answer::Get(_) | Answer::Search(_) | Answer::Txn(_)) => result.encoded_len(),
         _ => 0,
     }
 }

@@ -83,6 +83,10 @@ impl Reads {
         !self.keys.0.is_empty() && self.keys.0.contains_key(key)
     }
 
+    pub(super) fn has_any_pending(&self) -> bool {
+        !self.keys.0.is_empty()
+    }
+
     pub(super) fn may_run(&self, read: &Read) -> bool {
         read.ticket <= self.passed
     }

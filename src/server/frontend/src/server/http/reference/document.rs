@@ -327,6 +327,7 @@ fn sample(operation: &Operation) -> String {
     let needed = about.needed.iter().chain(about.one_of.first());
     let needed = needed.map(|parameter| match parameter.values {
         Values::Word([first, ..]) => format!("{}={first}", parameter.name),
+        Values::Flag => format!("{}=true", parameter.name),
         _ => format!("{}=a", parameter.name),
     });
     let query: Vec<String> = needed.collect();

@@ -25,6 +25,8 @@ pub enum Values {
     Text,
     /// Text that matches this regular expression.
     Pattern(&'static str),
+    /// Like `Pattern`, and the parameter may be repeated.
+    List(&'static str),
 }
 
 impl Parameter {
@@ -43,6 +45,9 @@ impl Values {
             Values::Word(words) => json!({ "type": "string", "enum": words }),
             Values::Text => json!({ "type": "string" }),
             Values::Pattern(pattern) => json!({ "type": "string", "pattern": pattern }),
+            Values::List(pattern) => {
+                json!({ "type": "array", "items": Values::Pattern(pattern).schema() })
+            }
         }
     }
 }
