@@ -165,11 +165,33 @@ pub enum Count {
     MonitorSnapshots,
     /// Registry changes received by monitors.
     MonitoredChanges,
+    /// Keys that were deleted at their deadline.
+    KeysExpired,
+    /// Keys that became due at their deadline.
+    KeysBecameDue,
+    /// Deadlines that were moved or removed, while the value stayed.
+    DeadlinesMoved,
+    /// Deadlines that a put replaced together with the value.
+    DeadlinesOverwritten,
+    /// Expiries whose first key had changed since the leader's decision.
+    ExpiriesOvertaken,
+    /// Times a leader left a passed deadline alone after an outage.
+    ExpiriesHeldByGrace,
+    /// Searches served, each with its count.
+    Searches,
+    /// Transactions with a count as their condition.
+    CountsCompared,
+    /// Lists that filled a cache.
+    CachesListed,
+    /// Events that a cache took in.
+    CacheEvents,
+    /// Keys that left a cache because they lost its label.
+    LabelsLost,
 }
 
 impl Count {
     /// All counters.
-    pub const ALL: [Count; 81] = [
+    pub const ALL: [Count; 92] = [
         Count::Events,
         Count::Elections,
         Count::Committed,
@@ -251,7 +273,23 @@ impl Count {
         Count::BrokersFenced,
         Count::MonitorSnapshots,
         Count::MonitoredChanges,
+        Count::KeysExpired,
+        Count::KeysBecameDue,
+        Count::DeadlinesMoved,
+        Count::DeadlinesOverwritten,
+        Count::ExpiriesOvertaken,
+        Count::ExpiriesHeldByGrace,
+        Count::Searches,
+        Count::CountsCompared,
+        Count::CachesListed,
+        Count::CacheEvents,
+        Count::LabelsLost,
     ];
+
+    /// Whether it stays at zero without [`Plan::attributes`](crate::Plan::attributes). These counters come last.
+    pub fn needs_attributes(self) -> bool {
+        self >= Count::KeysExpired
+    }
 }
 
 /// The counters of one or more runs.

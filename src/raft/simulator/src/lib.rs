@@ -4,6 +4,7 @@
 //! * [`simulate`] runs one seed with fault injection and reports the first invariant violation.
 //! * [`Mutant`] injects a bug into the driver, to verify that the checkers detect it.
 //! * Clients read, write, hold leases and watch through any member they reach.
+//! * With [`Plan::attributes`], keys also have deadlines and labels, and clients search, count and cache them.
 //! * Other processes acquire names and locks, join services, use counters and barriers, or watch the registry.
 //! * [`Counters`] report which faults took effect.
 //!

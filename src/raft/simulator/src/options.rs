@@ -106,6 +106,10 @@ pub struct Options {
     pub keys: u64,
     /// Clients that watch.
     pub watchers: usize,
+    /// Whether keys have deadlines and labels.
+    pub attributes: bool,
+    /// Further clients that watch, each to keep a cache.
+    pub caches: usize,
     /// Clients that hold leases.
     pub owners: usize,
     /// Processes that coordinate.
@@ -148,6 +152,7 @@ impl Options {
         rng: &mut Random,
         watch_rng: &mut Random,
         registry_rng: &mut Random,
+        attributes: bool,
     ) -> Self {
         let some = |rng: &mut Random, per_mille: u64, value: u64| {
             if rng.chance(per_mille) { value } else { 0 }
@@ -188,6 +193,8 @@ impl Options {
             think_mean: *rng.pick(&[50 * MILLI, 100 * MILLI, 400 * MILLI]),
             keys: *rng.pick(&[2, 8, 30]),
             watchers: usize::try_from(watch_rng.below(5)).unwrap_or(0),
+            attributes,
+            caches: if attributes { 2 } else { 0 },
             owners: usize::try_from(*watch_rng.pick(&[0, 0, 1, 3])).unwrap_or(0),
             peers: *registry_rng.pick(&[0, 0, 3, 6]),
             monitors: *registry_rng.pick(&[0, 1, 2]),

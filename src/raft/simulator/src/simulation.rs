@@ -19,6 +19,8 @@ pub struct Plan {
     pub keep_text: bool,
     /// A mutant to inject into the driver.
     pub mutant: Option<Mutant>,
+    /// Adds deadlines, labels and caches. Without it they draw no random number, so they affect no other run.
+    pub attributes: bool,
 }
 
 impl Plan {
@@ -29,6 +31,15 @@ impl Plan {
             duration: 60 * SECOND,
             keep_text: false,
             mutant: None,
+            attributes: false,
+        }
+    }
+
+    /// Like [`Plan::new`], with deadlines, labels and caches.
+    pub fn with_attributes(seed: u64) -> Self {
+        Plan {
+            attributes: true,
+            ..Plan::new(seed)
         }
     }
 }
@@ -57,6 +68,7 @@ pub fn simulate(plan: &Plan) -> Outcome {
         duration: plan.duration,
         keep_text: plan.keep_text,
         mutant: plan.mutant,
+        attributes: plan.attributes,
     };
     match catch_unwind(AssertUnwindSafe(|| World::new(&setup).run())) {
         Ok(end) => Outcome {

@@ -2,7 +2,7 @@
 //! it receives, both per connection and overall.
 
 use crate::watches::{Broken, Delivery, StoreHistory, WatchHistory, WatchOptions, changes, check};
-use crate::workload::key;
+use crate::workload::{Search, key};
 use crate::world::Run;
 use state_machine::watch::{Cause, Keys, Notice, Rejection, Spec};
 use test_random::Random;
@@ -91,6 +91,18 @@ impl Watcher {
         self.begin(options);
     }
 
+    /// Starts to watch all changes in the range of a search, whose keys were listed at `revision`.
+    pub(crate) fn follow(&mut self, search: &Search, revision: i64) {
+        self.begin(WatchOptions {
+            key: search.range.key.to_vec(),
+            range_end: search.range.range_end.to_vec(),
+            start: revision + 1,
+            // Only the previous version shows that a key has lost a label.
+            previous: search.label.is_some(),
+            ..WatchOptions::default()
+        });
+    }
+
     fn begin(&mut self, options: WatchOptions) {
         self.next = options.start;
         self.history = WatchHistory {
@@ -150,6 +162,11 @@ impl Watcher {
             0 => Vec::new(),
             _ => check(past, &self.history),
         }
+    }
+
+    /// The revision up to which it has seen everything.
+    pub(crate) fn revision(&self) -> i64 {
+        self.next - 1
     }
 
     /// Whether it has seen everything up to `revision`.

@@ -1,6 +1,10 @@
 //! The client workload. It uses few keys, so that requests conflict, and unique values, so that every write is
 //! distinguishable.
 
+mod attributes;
+
+pub(crate) use attributes::Search;
+
 use crate::model::Change;
 use bytes::Bytes;
 use protocol::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -25,6 +29,7 @@ pub(crate) enum Freshness {
 pub(crate) enum Request {
     Write(Change),
     Read(RangeRequest, Freshness),
+    Search(Search, Freshness),
     /// Renews a lease.
     Renew(i64),
     /// A new leader's read barrier, which completes once all earlier entries are applied.
@@ -35,8 +40,10 @@ impl Change {
     /// The command for the log.
     pub(crate) fn command(&self) -> Bytes {
         match self {
-            // Some large values come before the format is raised, and are stored inline.
-            Change::Put(request) if request.value.len() > LARGE_VALUE_BYTES_MIN => {
+            // Some large values come before the format is raised, and are stored inline. Options need a later format.
+            Change::Put(request)
+                if request.options.is_none() && request.value.len() > LARGE_VALUE_BYTES_MIN =>
+            {
                 machine::with_format(LARGE_VALUE_FORMAT, &machine::encode_put(request.clone()))
             }
             Change::Put(request) => machine::encode_put(request.clone()),
@@ -49,6 +56,7 @@ impl Change {
             Change::Checkpoint { term, checkpoints } => {
                 machine::encode_lease_checkpoint(*term, checkpoints)
             }
+            Change::ExpireKeys(command) => machine::encode_keys_expire(command.clone()),
             Change::Registry(command) => machine::encode_registry(command),
             Change::Placement(command) => machine::encode_placement(command),
         }
@@ -60,6 +68,8 @@ impl Change {
 pub(crate) struct Client {
     rng: Random,
     keys: u64,
+    /// Whether half of its requests use deadlines, labels and counts.
+    uses_attributes: bool,
     /// The highest revision it has seen.
     pub(crate) seen: i64,
     /// Modification revisions of keys as it last read them.
@@ -80,10 +90,11 @@ fn value(unique: u64) -> Bytes {
 }
 
 impl Client {
-    pub(crate) fn new(keys: u64, rng: Random) -> Self {
+    pub(crate) fn new(keys: u64, uses_attributes: bool, rng: Random) -> Self {
         Client {
             rng,
             keys,
+            uses_attributes,
             seen: 0,
             known: BTreeMap::new(),
         }
@@ -95,6 +106,9 @@ impl Client {
 
     /// The next request. `unique` makes its written values distinct.
     pub(crate) fn request(&mut self, unique: u64) -> Request {
+        if self.uses_attributes && self.rng.chance(500) {
+            return self.attribute_request(unique);
+        }
         match self.rng.below(100) {
             0..=34 => Request::Write(self.put(unique)),
             35..=41 => Request::Write(self.delete()),
@@ -160,7 +174,7 @@ impl Client {
             target: CompareTarget::Mod as i32,
             key: key.clone(),
             target_union: Some(TargetUnion::ModRevision(known)),
-            range_end: Bytes::new(),
+            ..Compare::default()
         };
         let operation = |operation| RequestOp {
             request: Some(operation),

@@ -15,6 +15,8 @@ pub(crate) struct ServedRead<'a> {
     pub(crate) op: OpId,
     pub(crate) node: u64,
     pub(crate) request: &'a RangeRequest,
+    /// The label of a search in its stored form; empty for all keys.
+    pub(crate) label: &'a [u8],
     pub(crate) freshness: Freshness,
     /// The confirmed read index.
     pub(crate) read_index: Option<u64>,
@@ -44,7 +46,8 @@ impl Checker {
         let ServedRead {
             op: id, applied, ..
         } = *served;
-        let expected = self.committed.model.range_after(applied, served.request);
+        let model = &self.committed.model;
+        let expected = model.range_after(applied, served.request, served.label);
         let node = served.node;
         self.require(
             expected == *served.response,

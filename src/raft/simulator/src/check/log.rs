@@ -316,6 +316,9 @@ impl Checker {
         for count in self.committed.model.coordination.take_counts() {
             context.counters.add(count);
         }
+        for count in std::mem::take(&mut self.committed.model.counts) {
+            context.counters.add(count);
+        }
         self.committed.model.end_entry();
         let chain = self.committed.entries.last().map_or(0, |entry| entry.chain);
         self.committed.entries.push(Entry {
@@ -366,6 +369,9 @@ fn counted(change: &Change, reply: &Reply) -> Option<Count> {
     match (change, reply) {
         (Change::Grant(_), _) => Some(Count::LeasesGranted),
         (Change::Checkpoint { .. }, Reply::Decided(true)) => Some(Count::LeasesCheckpointed),
+        (Change::Txn(txn), _) if txn.compare.iter().any(|compare| compare.count.is_some()) => {
+            Some(Count::CountsCompared)
+        }
         _ => None,
     }
 }

@@ -1,5 +1,6 @@
 //! The invariant checkers, which run after every step and keep the first violation.
 
+mod attributes;
 mod coordination;
 mod kv;
 mod leases;

@@ -2,10 +2,13 @@
 //! version of every key, and the store's revisions after each log entry. Supports only the requests that the simulated
 //! clients make.
 
+mod attributes;
 mod coordination;
 mod leases;
 
+use crate::counters::Count;
 use crate::watches::{self, StoreHistory, Version};
+use attributes::Attributes;
 use bytes::Bytes;
 use consensus::core::Position;
 pub(crate) use coordination::{CLUSTER, Coordination, cluster_key};
@@ -15,10 +18,11 @@ use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::response_op::Response;
 use protocol::etcdserverpb::*;
 use protocol::mvccpb::KeyValue;
+use protocol::placement::internal::v1::KeysExpire;
 use state_machine::kv::Rejection;
 use state_machine::lease::{Checkpoint, LeaseRef};
 use state_machine::machine::Reply;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The store's latest and compacted revisions after one log entry.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +35,12 @@ struct StoreRevisions {
 #[derive(Debug)]
 pub(crate) struct Model {
     versions: BTreeMap<Bytes, Vec<(i64, Option<KeyValue>)>>,
+    /// The labels and the deadline of each version, by its revision and key.
+    attributes: BTreeMap<(i64, Bytes), Attributes>,
+    /// The revisions that deadlines have caused.
+    by_deadline: BTreeSet<i64>,
+    /// Counter increments that the checker has not taken yet.
+    pub(crate) counts: Vec<Count>,
     /// Indexed by log index; element 0 is the initial state.
     revisions_by_index: Vec<StoreRevisions>,
     now: StoreRevisions,
@@ -61,6 +71,8 @@ pub(crate) enum Change {
         term: u64,
         checkpoints: Vec<Checkpoint>,
     },
+    /// A leader's command to act on the deadlines of keys.
+    ExpireKeys(KeysExpire),
     Registry(registry::Command),
     Placement(placement_model::Command),
 }
@@ -80,6 +92,9 @@ impl Model {
         };
         Model {
             versions: BTreeMap::new(),
+            attributes: BTreeMap::new(),
+            by_deadline: BTreeSet::new(),
+            counts: Vec::new(),
             revisions_by_index: vec![now],
             now,
             past: StoreHistory::default(),
@@ -115,10 +130,10 @@ impl Model {
             Change::Put(request) if !self.leases.has(request.lease) => {
                 Reply::Put(Err(Rejection::LeaseNotFound))
             }
-            Change::Put(request) => {
+            Change::Put(request) => Reply::Put(self.check_kept(request).map(|()| {
                 self.now.revision += 1;
-                Reply::Put(Ok(self.put(request)))
-            }
+                self.put(request)
+            })),
             Change::Delete(request) => {
                 let next = self.now.revision + 1;
                 Reply::DeleteRange(Ok(self.delete(request, next)))
@@ -134,23 +149,28 @@ impl Model {
                 let counts = *term == position.term;
                 Reply::Decided(counts && self.leases.apply_checkpoints(checkpoints))
             }
+            Change::ExpireKeys(command) => {
+                self.expire_keys(command);
+                Reply::Decided(true)
+            }
             Change::Registry(command) => Reply::RegistryReply(self.coordinate(command)),
             Change::Placement(command) => Reply::PlacementReply(self.apply_placement(command)),
         }
     }
 
-    /// Serves a range from the state after entry `index`.
+    /// Serves a range from the state after entry `index`. Unless `label` is empty, it has only the keys with that label.
     pub(crate) fn range_after(
         &self,
         index: u64,
         request: &RangeRequest,
+        label: &[u8],
     ) -> Result<RangeResponse, Rejection> {
         let at = usize::try_from(index).unwrap_or(self.revisions_by_index.len());
         let revisions = *self
             .revisions_by_index
             .get(at)
             .expect("a read sees entries that were committed");
-        self.range(revisions, request)
+        self.range(revisions, request, label)
     }
 
     fn live_keys(&self, key: &Bytes, range_end: &Bytes, at: i64) -> Vec<KeyValue> {
@@ -167,10 +187,15 @@ impl Model {
         newest.collect()
     }
 
+    fn latest(&self, key: &Bytes) -> Option<KeyValue> {
+        self.versions.get(key)?.last()?.1.clone()
+    }
+
     fn range(
         &self,
         revisions: StoreRevisions,
         request: &RangeRequest,
+        label: &[u8],
     ) -> Result<RangeResponse, Rejection> {
         let at = match request.revision {
             ..=0 => revisions.revision,
@@ -178,7 +203,7 @@ impl Model {
             wanted if wanted < revisions.compacted => return Err(Rejection::Compacted),
             wanted => wanted,
         };
-        let mut kvs = self.live_keys(&request.key, &request.range_end, at);
+        let mut kvs = self.find(request, label, at);
         let count = kvs.len();
         let limit = usize::try_from(request.limit)
             .ok()
@@ -195,16 +220,28 @@ impl Model {
 
     /// Writes at the current revision.
     fn put(&mut self, request: &PutRequest) -> PutResponse {
+        let attributes = self.attributes_after(request);
+        self.write(request, attributes)
+    }
+
+    /// Like `put`, with the attributes of the new version.
+    fn write(&mut self, request: &PutRequest, attributes: Attributes) -> PutResponse {
         let revision = self.now.revision;
-        let old = self.live_keys(&request.key, &Bytes::new(), revision).pop();
+        let old = self.latest(&request.key);
+        let kept = |is_kept: bool| old.as_ref().filter(|_| is_kept);
         let kv = KeyValue {
             key: request.key.clone(),
             create_revision: old.as_ref().map_or(revision, |old| old.create_revision),
             mod_revision: revision,
             version: old.as_ref().map_or(1, |old| old.version + 1),
-            value: request.value.clone(),
-            lease: request.lease,
+            value: kept(request.ignore_value)
+                .map_or(&request.value, |old| &old.value)
+                .clone(),
+            lease: kept(request.ignore_lease).map_or(request.lease, |old| old.lease),
+            attributes: None,
         };
+        self.attributes
+            .insert((revision, kv.key.clone()), attributes);
         self.record_change(revision, Some(&kv), old.as_ref());
         let versions = self.versions.entry(request.key.clone()).or_default();
         versions.push((revision, Some(kv)));
@@ -269,6 +306,11 @@ impl Model {
         } else {
             &request.failure
         };
+        for operation in operations {
+            if let Some(Request::RequestPut(put)) = &operation.request {
+                self.check_kept(put)?;
+            }
+        }
         let next = self.now.revision + 1;
         let mut responses = Vec::new();
         for operation in operations {
@@ -281,7 +323,7 @@ impl Model {
                     Response::ResponseDeleteRange(self.delete(delete, next))
                 }
                 Some(Request::RequestRange(range)) => {
-                    Response::ResponseRange(self.range(self.now, range)?)
+                    Response::ResponseRange(self.range(self.now, range, &[])?)
                 }
                 Some(Request::RequestTxn(_)) | None => {
                     unreachable!("the clients make flat transactions")
@@ -298,8 +340,11 @@ impl Model {
         })
     }
 
-    /// The clients compare single keys for equality.
+    /// The clients compare counts, or single keys for equality.
     fn holds(&self, compare: &Compare) -> bool {
+        if let Some(operand) = &compare.count {
+            return self.count_holds(compare, operand);
+        }
         let found = self
             .live_keys(&compare.key, &compare.range_end, self.now.revision)
             .pop();

@@ -21,6 +21,7 @@ impl Running {
     /// Runs maintenance.
     pub(crate) fn maintain(&mut self, env: &mut Env) -> Result<(), Halt> {
         self.maintenance_pending = false;
+        self.check_indexes(env);
         if env.now >= self.flush_at {
             self.state.flush()?;
             self.flush_at = env.now + self.rng.exponential(env.options.flush_mean);

@@ -2,11 +2,13 @@
 //! production driver and its threads one at a time, in virtual time. Power may fail during any step.
 
 mod applier;
+mod expiry;
 mod leases;
 mod maintenance;
 mod registry_controller;
 mod requests;
 mod run;
+mod search;
 mod snapshots;
 mod start;
 mod watches;
@@ -120,6 +122,14 @@ impl Node {
         }
     }
 
+    /// Sets the offset of its wall clock, for this run and later ones.
+    pub(crate) fn set_wall_clock(&mut self, offset_ms: i64) {
+        self.wall_ms = offset_ms;
+        if let Some(running) = &mut self.running {
+            running.wall_ms = offset_ms;
+        }
+    }
+
     /// The scheduled disk fault, if it has occurred.
     pub(crate) fn disk_failed(&self) -> Option<Fault> {
         let (_, fault) = self
@@ -179,6 +189,8 @@ pub(crate) struct Running {
     leases: Leases,
     watches: Watches,
     controller: RegistryController,
+    /// Its latest proposal to act on the deadlines of keys.
+    expiring: Option<OpId>,
     ticks: u64,
     maintenance_pending: bool,
     flushed_index: u64,

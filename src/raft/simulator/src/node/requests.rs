@@ -7,7 +7,7 @@ use crate::counters::Count;
 use crate::mutant::Mutant;
 use crate::ops::{OpId, OpResult, Requester};
 use crate::queue::MILLI;
-use crate::workload::{Freshness, Request};
+use crate::workload::{Freshness, Request, Search};
 use crate::world::{Env, Event};
 use consensus::Role;
 use consensus::core::{MemberChange, Position, ProposalRefused, ReadOutcome, ReadRound};
@@ -58,8 +58,9 @@ impl Running {
                 self.renew(env, id, lease);
             }
             Request::Barrier => {}
-            Request::Read(_, Freshness::Serializable) => self.serve(env, id, None),
-            Request::Read(_, Freshness::Session) => {
+            Request::Read(_, Freshness::Serializable)
+            | Request::Search(_, Freshness::Serializable) => self.serve(env, id, None),
+            Request::Read(_, Freshness::Session) | Request::Search(_, Freshness::Session) => {
                 let waits = self.published.kv.revision() < op.seen;
                 if waits && !env.has_mutant(Mutant::SessionNotWaited) {
                     env.count(Count::SessionWaits);
@@ -68,7 +69,8 @@ impl Running {
                     self.serve(env, id, None);
                 }
             }
-            Request::Read(_, Freshness::Linearizable) => {
+            Request::Read(_, Freshness::Linearizable)
+            | Request::Search(_, Freshness::Linearizable) => {
                 let leads = self.core.role() == Role::Leader;
                 if leads && env.has_mutant(Mutant::ReadWithoutRound) {
                     self.serve(env, id, None);
@@ -328,18 +330,22 @@ impl Running {
     /// Reads the state and responds.
     fn serve(&mut self, env: &mut Env, id: OpId, read_index: Option<u64>) {
         let op = &env.ops[id];
-        let (request, freshness) = match &op.request {
-            Request::Read(request, freshness) => (request, freshness),
+        let (request, search, freshness) = match &op.request {
+            Request::Read(request, freshness) => (request, None, freshness),
+            Request::Search(search, freshness) => (&search.range, Some(search), freshness),
             Request::Renew(_) => return self.leadership_confirmed(env, id),
             Request::Barrier => return self.take_over_leases(env, id),
             Request::Write(_) => return,
         };
         let applied = self.state.applied().index;
-        let response = match self
-            .published
-            .kv
-            .range(&self.state.view(), request, usize::MAX)
-        {
+        let found = if let Some(search) = search {
+            env.counters.add(Count::Searches);
+            self.search(search)
+        } else {
+            let view = self.state.view();
+            self.published.kv.range(&view, request, usize::MAX)
+        };
+        let response = match found {
             Ok(response) => Ok(response),
             Err(ReadFailure::Refused(rejection)) => Err(rejection),
             Err(error) => {
@@ -361,6 +367,7 @@ impl Running {
             op: id,
             node: self.core.node_id(),
             request,
+            label: search.map(Search::stored_label).unwrap_or_default(),
             freshness: *freshness,
             read_index,
             applied,

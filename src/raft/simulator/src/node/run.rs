@@ -67,6 +67,7 @@ impl Running {
             leases: Leases::default(),
             watches: parts.watches,
             controller: RegistryController::default(),
+            expiring: None,
             ticks: 0,
             maintenance_pending: false,
             flushed_index: 0,
@@ -96,6 +97,7 @@ impl Running {
         self.age_waiting(env);
         self.run_lease_tasks(env);
         self.run_registry_controller(env);
+        self.run_expiry(env);
         self.wake_watches(env);
         self.schedule_maintenance(env);
         self.finish_turn(env)

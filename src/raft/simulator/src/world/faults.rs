@@ -64,10 +64,8 @@ impl World {
             Fault::WallClock => {
                 self.env.count(Count::WallClockJumps);
                 let jump = i64::try_from(self.rng.below(7_200_000)).unwrap_or(0) - 3_600_000;
-                self.nodes[node].wall_ms = jump;
-                if let Some(running) = &mut self.nodes[node].running {
-                    running.wall_ms = jump;
-                }
+                self.nodes[node].set_wall_clock(jump);
+                self.wall_ms_max = self.wall_ms_max.max(jump);
             }
         }
     }

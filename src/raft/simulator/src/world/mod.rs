@@ -2,6 +2,7 @@
 //! First, faults are injected while clients work. Then everything heals, a few voters later than the rest, and the
 //! cluster must serve requests and converge without data loss.
 
+mod cache;
 mod env;
 mod faults;
 mod members;
@@ -25,9 +26,11 @@ use crate::peer::Peer;
 use crate::queue::{MILLI, Micros, Queue, SECOND};
 use crate::trace::Trace;
 use crate::watcher::Watcher;
-use crate::workload::{Client, Request};
+use crate::workload::{Client, Request, Search};
+use cache::Cache;
 use faults::disk_fault;
 use settle::Probes;
+use std::collections::BTreeMap;
 use test_random::Random;
 
 /// Client request timeout.
@@ -45,6 +48,7 @@ pub(crate) struct Setup {
     pub(crate) duration: Micros,
     pub(crate) keep_text: bool,
     pub(crate) mutant: Option<Mutant>,
+    pub(crate) attributes: bool,
 }
 
 /// The result of a run.
@@ -64,11 +68,15 @@ pub(crate) struct World {
     clients: Vec<Client>,
     owners: Vec<Owner>,
     watchers: Vec<Watcher>,
+    /// The caches, by the index of their watcher.
+    caches: BTreeMap<usize, Cache>,
     peers: Vec<Peer>,
     monitors: Vec<Monitor>,
     rng: Random,
     duration: Micros,
     partition: u64,
+    /// The furthest that any wall clock has been ahead.
+    wall_ms_max: i64,
     /// Requests that still have to succeed after healing.
     probes: Probes,
     /// Voters kept down or partitioned after the fault phase, until the others have served.
@@ -85,7 +93,12 @@ impl World {
         // with or without them.
         let mut watch_rng = Random::scrambled(!setup.seed);
         let mut registry_rng = Random::scrambled(setup.seed.rotate_left(32));
-        let options = Options::draw(&mut rng, &mut watch_rng, &mut registry_rng);
+        let options = Options::draw(
+            &mut rng,
+            &mut watch_rng,
+            &mut registry_rng,
+            setup.attributes,
+        );
         let network = Network::new(options.network.clone(), options.nodes(), rng.fork());
         let mut counters = Counters::default();
         let nodes: Vec<Node> = (0..options.nodes())
@@ -99,13 +112,16 @@ impl World {
             })
             .collect();
         let clients = (0..options.clients)
-            .map(|_| Client::new(options.keys, rng.fork()))
+            .map(|_| Client::new(options.keys, options.attributes, rng.fork()))
             .collect();
         let owners = (0..options.owners)
             .map(|number| Owner::new(number, options.keys, watch_rng.fork()))
             .collect();
-        let watchers = (0..options.watchers)
+        let watchers = (0..options.watchers + options.caches)
             .map(|_| Watcher::new(options.keys, watch_rng.fork()))
+            .collect();
+        let caches = (options.watchers..options.watchers + options.caches)
+            .map(|at| (at, Cache::new(Search::draw(options.keys, &mut watch_rng))))
             .collect();
         let peers = (0..options.peers)
             .map(|number| Peer::new(number, registry_rng.fork()))
@@ -134,11 +150,13 @@ impl World {
             clients,
             owners,
             watchers,
+            caches,
             peers,
             monitors,
             rng,
             duration: setup.duration,
             partition: 0,
+            wall_ms_max: 0,
             probes: Probes::ALL,
             offline: Vec::new(),
             restored_at: None,

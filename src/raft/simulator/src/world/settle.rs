@@ -58,6 +58,10 @@ impl World {
             if let Some(running) = &mut node.running {
                 running.crash_at = None;
             }
+            // The simulated log time stands still until the leader's clock has reached the newest timestamp.
+            if self.env.options.attributes {
+                node.set_wall_clock(self.wall_ms_max);
+            }
         }
         self.keep_minority_offline();
         self.start_all();
@@ -157,9 +161,11 @@ impl World {
         let monitors = self.monitors.iter();
         let monitors = monitors.filter(|monitor| !monitor.has_seen(registry));
         let (monitors, has_leases) = (monitors.count(), !self.env.check.has_no_lease());
+        let has_deadlines = !self.env.check.has_no_deadline();
         self.env.check.fail(rule, || {
             format!(
-                "{monitors} monitors lag; leases are left: {has_leases}; {probes:?} are left; \
+                "{monitors} monitors lag; leases are left: {has_leases}; \
+                 deadlines are left: {has_deadlines}; {probes:?} are left; \
                  {offline:?} were offline; {nodes:?}; at revision {revision}; {watchers:?}"
             )
         });
@@ -173,6 +179,7 @@ impl World {
         let mut watchers = self.watchers.iter();
         let registry = self.env.check.coordination().registry().revision();
         self.env.check.has_no_lease()
+            && self.env.check.has_no_deadline()
             && watchers.all(|watcher| watcher.has_seen(revision))
             && self
                 .monitors
@@ -211,6 +218,7 @@ impl World {
             }
             if let Some(running) = &node.running {
                 self.env.check.compare_registry(node.id, running.registry());
+                running.check_indexes(&mut self.env);
             }
             states.push(contents(node));
         }

@@ -74,6 +74,11 @@ impl World {
         if watcher.is_new() {
             watcher.draw_options(revision);
         }
+        if let Some(cache) = self.caches.get_mut(&at)
+            && !cache.fill(watcher, running, &mut self.env)
+        {
+            return;
+        }
         match watcher.connect(running.run) {
             Ok(spec) => self.send_watch_request(at, WatchCommand::Create(Box::new(spec))),
             Err(rejection) => self
@@ -97,6 +102,9 @@ impl World {
         }
         let is_resumed = watcher.has_received();
         let kind = watcher.handle_notice(notice);
+        if let Some(cache) = self.caches.get_mut(&at) {
+            cache.update(notice, watcher.revision(), &mut self.env);
+        }
         let (now, name) = (self.env.now, digest(format!("{kind:?}").as_bytes()));
         self.env.trace.event(now, "told", &[at as u64, name]);
         match kind {

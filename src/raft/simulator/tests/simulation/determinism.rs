@@ -4,6 +4,8 @@ use simulator::{Plan, SECOND, simulate};
 
 /// Seeds that are run twice.
 const SEEDS: u64 = 12;
+/// Further seeds, with deadlines, labels and caches.
+const ATTRIBUTE_SEEDS: u64 = 2;
 
 #[test]
 fn keeping_trace_text_does_not_change_the_run() {
@@ -35,10 +37,11 @@ mod slow {
 
     #[test]
     fn same_seed_gives_same_trace() {
-        for seed in 0..SEEDS {
+        for seed in 0..SEEDS + ATTRIBUTE_SEEDS {
             let plan = Plan {
                 duration: 10 * SECOND,
                 keep_text: true,
+                attributes: seed >= SEEDS,
                 ..Plan::new(seed)
             };
             let (first, second) = (simulate(&plan), simulate(&plan));

@@ -93,9 +93,18 @@ const LEASES: [Bug; 4] = [
 
 /// The first seed in which this mutant causes a violation accepted by `matches`.
 fn detect_in_center(bug: Bug, matches: impl Fn(&Violation) -> bool) -> Option<(u64, Violation)> {
+    detect_in_plans(bug, Plan::new, matches)
+}
+
+/// Like [`detect_in_center`], with the plans that `plan` makes of the seeds.
+fn detect_in_plans(
+    bug: Bug,
+    plan: fn(u64) -> Plan,
+    matches: impl Fn(&Violation) -> bool,
+) -> Option<(u64, Violation)> {
     product::plant(Some(bug));
     let found = (0..SEEDS).find_map(|seed| {
-        let violation = simulate(&Plan::new(seed)).violation?;
+        let violation = simulate(&plan(seed)).violation?;
         matches(&violation).then_some((seed, violation))
     });
     product::plant(None);
@@ -116,6 +125,21 @@ fn every_watch_rule_detects_its_mutant() {
 #[ignore = "takes minutes even when optimized: make test-long"]
 fn every_lease_mutant_is_detected() {
     find_each(&LEASES, |bug| detect_in_center(bug, |_| true));
+}
+
+/// Mutants in the deadlines and labels of keys.
+const ATTRIBUTES: [Bug; 3] = [
+    Bug::EarlyExpiry,
+    Bug::RewrittenKeyExpires,
+    Bug::StaleLabelRow,
+];
+
+#[test]
+#[ignore = "takes minutes if a mutant survives: make test-long"]
+fn every_deadline_and_label_mutant_is_detected() {
+    find_each(&ATTRIBUTES, |bug| {
+        detect_in_plans(bug, Plan::with_attributes, |_| true)
+    });
 }
 
 /// Mutants in the center's use of the registry.

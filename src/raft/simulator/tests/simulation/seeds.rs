@@ -9,6 +9,9 @@ use std::time::Instant;
 const SEEDS: u64 = 1_000;
 /// Seeds of `make test`, which runs unoptimized.
 const SAMPLE_SEEDS: u64 = 40;
+/// Seeds with deadlines, labels and caches, in the long run and in the sample.
+const ATTRIBUTE_SEEDS: u64 = 5_000;
+const ATTRIBUTE_SAMPLE_SEEDS: u64 = 10;
 /// Number of worker threads.
 const THREADS: usize = 2;
 
@@ -26,14 +29,19 @@ fn number(name: &str, otherwise: u64) -> u64 {
 }
 
 /// Runs seeds until none are left and returns the violations.
-fn run_share(next: &AtomicU64, end: u64, totals: &Mutex<Totals>) -> Vec<String> {
+fn run_share(
+    plan: fn(u64) -> Plan,
+    next: &AtomicU64,
+    end: u64,
+    totals: &Mutex<Totals>,
+) -> Vec<String> {
     let mut violations = Vec::new();
     loop {
         let seed = next.fetch_add(1, Ordering::Relaxed);
         if seed >= end {
             return violations;
         }
-        let outcome = simulate(&Plan::new(seed));
+        let outcome = simulate(&plan(seed));
         if let Some(violation) = outcome.violation {
             let (at, options) = (outcome.elapsed, outcome.options);
             println!("seed {seed} at {at} us: {violation:.600}");
@@ -48,7 +56,15 @@ fn run_share(next: &AtomicU64, end: u64, totals: &Mutex<Totals>) -> Vec<String> 
 #[test]
 #[ignore = "takes minutes even when optimized: make test-long"]
 fn invariants_hold_and_every_fault_occurs() {
-    let unseen = run_seeds(SEEDS).unseen();
+    let mut unseen = run_seeds(Plan::new, SEEDS).unseen();
+    unseen.retain(|count| !count.needs_attributes());
+    assert!(unseen.is_empty(), "never seen: {unseen:?}");
+}
+
+#[test]
+#[ignore = "takes minutes even when optimized: make test-long"]
+fn invariants_hold_and_every_deadline_fires() {
+    let unseen = run_seeds(Plan::with_attributes, ATTRIBUTE_SEEDS).unseen();
     assert!(unseen.is_empty(), "never seen: {unseen:?}");
 }
 
@@ -57,13 +73,13 @@ fn invariants_hold_and_every_fault_occurs() {
     clippy::disallowed_methods,
     reason = "measures how many seeds a minute takes"
 )]
-fn run_seeds(default: u64) -> Counters {
+fn run_seeds(plan: fn(u64) -> Plan, default: u64) -> Counters {
     let (first, seeds) = (number("SIM_FIRST", 0), number("SIM_SEEDS", default));
     let (next, totals) = (AtomicU64::new(first), Mutex::new(Totals::default()));
     let start = Instant::now();
     let violations: Vec<String> = std::thread::scope(|scope| {
         let shares: Vec<_> = (0..THREADS)
-            .map(|_| scope.spawn(|| run_share(&next, first + seeds, &totals)))
+            .map(|_| scope.spawn(|| run_share(plan, &next, first + seeds, &totals)))
             .collect();
         let shares = shares
             .into_iter()
@@ -85,12 +101,32 @@ fn run_seeds(default: u64) -> Counters {
     counters
 }
 
+mod slow {
+    use super::*;
+
+    #[test]
+    fn deadlines_labels_and_caches_hold_in_sample_of_seeds() {
+        let unseen = run_seeds(Plan::with_attributes, ATTRIBUTE_SAMPLE_SEEDS).unseen();
+        for count in [
+            Count::KeysExpired,
+            Count::KeysBecameDue,
+            Count::DeadlinesMoved,
+            Count::DeadlinesOverwritten,
+            Count::Searches,
+            Count::CountsCompared,
+            Count::CacheEvents,
+        ] {
+            assert!(!unseen.contains(&count), "never seen: {count:?}");
+        }
+    }
+}
+
 mod stress {
     use super::*;
 
     #[test]
     fn invariants_hold_in_sample_of_seeds() {
-        let unseen = run_seeds(SAMPLE_SEEDS).unseen();
+        let unseen = run_seeds(Plan::new, SAMPLE_SEEDS).unseen();
         for count in [
             Count::WritesAcknowledged,
             Count::TailTorn,
