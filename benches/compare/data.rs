@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use harness::client;
 use harness::random::Random;
 use protocol::etcdserverpb::request_op::Request;
-use protocol::etcdserverpb::{RequestOp, TxnRequest};
+use protocol::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 
 /// Size of the key space.
 pub const BENCH_KEYS: u64 = 10_000;
@@ -23,7 +23,7 @@ pub const VALUE_BYTES: usize = 256;
 pub const PREFIX: &[u8] = b"/bench/";
 
 /// Puts per loading transaction. etcd accepts at most 128.
-const LOAD_PUTS: u64 = 100;
+pub const LOAD_PUTS: u64 = 100;
 
 /// Values are slices of this. It is far larger than a compressor's window.
 static POOL: LazyLock<Bytes> = LazyLock::new(|| Random::new(42).bytes(16 << 20).into());
@@ -85,6 +85,17 @@ pub async fn load_objects(url: &str) -> Result<()> {
         kv.txn(request).await.context("load objects")?;
     }
     Ok(())
+}
+
+/// Counts the keys with `prefix`, through etcd's API.
+pub async fn count(url: &str, prefix: &'static [u8]) -> Result<u64> {
+    let request = RangeRequest {
+        range_end: client::prefix_end(prefix),
+        count_only: true,
+        ..client::get(prefix)
+    };
+    let response = client::kv(url).await?.range(request).await?;
+    Ok(response.into_inner().count.try_into()?)
 }
 
 /// Overwrites `count` keys that are spread over the key space, one at a time. Returns the revision before that.

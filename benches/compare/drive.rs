@@ -1,6 +1,8 @@
 //! Drives clients and samples the server. Results cover a window that follows a warm-up.
 
 use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -189,6 +191,43 @@ where
     F: Fn(Call) -> Running + Clone + Send + 'static,
     Running: Future<Output = Result<()>> + Send,
 {
+    let tasks = spawn_clients(urls, clients, window, Arc::default(), operation).await?;
+    let used = window.usage().await?;
+    let latency = join_clients(tasks).await?;
+    Ok(window.sample(used, &latency, latency.len()))
+}
+
+/// Like [`measure`], but the clients stop once `finished` completes. Returns its result and their latencies.
+pub async fn latency_until<T, F, Running>(
+    urls: &[String],
+    clients: Clients,
+    window: &Window,
+    finished: impl Future<Output = Result<T>>,
+    operation: F,
+) -> Result<(T, Histogram<u64>)>
+where
+    F: Fn(Call) -> Running + Clone + Send + 'static,
+    Running: Future<Output = Result<()>> + Send,
+{
+    let is_stopped = Arc::new(AtomicBool::new(false));
+    let tasks = spawn_clients(urls, clients, window, Arc::clone(&is_stopped), operation).await?;
+    let result = finished.await?;
+    is_stopped.store(true, Ordering::Relaxed);
+    Ok((result, join_clients(tasks).await?))
+}
+
+/// Starts a task for each client, which runs until the window ends or `is_stopped` is set.
+async fn spawn_clients<F, Running>(
+    urls: &[String],
+    clients: Clients,
+    window: &Window,
+    is_stopped: Arc<AtomicBool>,
+    operation: F,
+) -> Result<JoinSet<Result<Histogram<u64>>>>
+where
+    F: Fn(Call) -> Running + Clone + Send + 'static,
+    Running: Future<Output = Result<()>> + Send,
+{
     let mut channels = Vec::new();
     for url in urls.iter().cycle().take(clients.connections) {
         channels.push(client::connect(url).await?);
@@ -197,6 +236,7 @@ where
     for client in 0..clients.count {
         let channel = channels[client % channels.len()].clone();
         let (operation, start, end) = (operation.clone(), window.start, window.end);
+        let is_stopped = Arc::clone(&is_stopped);
         tasks.spawn(async move {
             let mut random = Random::new(client as u64 + 1);
             let mut latency = histogram()?;
@@ -207,7 +247,7 @@ where
                     due += exponential(&mut random, clients.count as f64 / rate);
                     begin = arrival(due.min(end)).await;
                 }
-                if begin >= end {
+                if begin >= end || is_stopped.load(Ordering::Relaxed) {
                     return anyhow::Ok(latency);
                 }
                 operation(Call {
@@ -224,13 +264,17 @@ where
             }
         });
     }
-    let used = window.usage().await?;
+    Ok(tasks)
+}
+
+/// Waits for all clients, and adds up their latencies.
+async fn join_clients(mut tasks: JoinSet<Result<Histogram<u64>>>) -> Result<Histogram<u64>> {
     let mut latency = histogram()?;
     while let Some(joined) = tasks.join_next().await {
         latency.add(joined.context("a client panicked")??)?;
     }
     ensure!(!latency.is_empty(), "no operation completed in the window");
-    Ok(window.sample(used, &latency, latency.len()))
+    Ok(latency)
 }
 
 /// An exponentially distributed interval.

@@ -10,10 +10,13 @@ mod offsets;
 mod operation;
 mod pipeline;
 mod resume;
+mod sessions;
 mod steady;
 mod streams;
 mod subject;
+mod sweep;
 mod table;
+mod targets;
 mod workload;
 
 use std::path::PathBuf;
@@ -40,13 +43,13 @@ struct Flags {
     /// Seconds of each measurement
     #[arg(long, default_value_t = 2.0)]
     seconds: f64,
-    /// Seconds of each steady line, of which the first third is warm-up
+    /// Seconds of each steady line, of which the first third is warm-up; `sweep` lasts a third of this
     #[arg(long, default_value_t = 180, value_parser = value_parser!(u32).range(1..))]
     steady_seconds: u32,
     /// Measurements of each line; their median is printed
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..))]
     rounds: u8,
-    /// Sizes of the store for the lines `large` and `budget`
+    /// Sizes of the store for the lines `large`, `budget`, `search` and `expiry`; `deadlines` has ten times as many
     #[arg(
         long,
         alias = "restart-keys",
@@ -78,10 +81,12 @@ struct Flags {
 fn line_names() -> PossibleValuesParser {
     let workloads = workload::ALL.iter().map(|(name, _)| *name);
     let steady = steady::LINES.iter().map(|line| line.name);
+    let targets = targets::LINES.iter().map(|(name, _)| *name);
     PossibleValuesParser::new(
         workloads
             .chain(steady)
-            .chain(["large", "resume", "budget", "fenced", "commits"]),
+            .chain(["large", "resume", "budget", "fenced", "commits"])
+            .chain(targets),
     )
 }
 
@@ -181,7 +186,7 @@ async fn main() -> Result<()> {
             print!("\n{}", budget::measure(*keys).await?);
         }
     }
-    Ok(())
+    targets::run(&flags).await
 }
 
 /// Measures every wanted workload once per round. A cluster is discarded after a workload that writes, so that no line

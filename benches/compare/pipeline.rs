@@ -23,15 +23,31 @@ const MESSAGE_OPERATIONS: usize = 64;
 /// Messages in flight: a few thousand operations, enough to span several log syncs.
 const MESSAGES_IN_FLIGHT: usize = 64;
 
-/// Measures puts over one stream.
-pub async fn measure(url: &str, window: &Window) -> Result<Sample> {
+/// Makes puts of random keys among the loaded ones.
+pub fn overwrites() -> impl FnMut() -> operation::Operation + Send + 'static {
+    let mut random = Random::new(7);
+    move || {
+        operation::Operation::Set(SetRequest {
+            key: data::key(random.below(BENCH_KEYS)),
+            value: data::value(VALUE_BYTES, random.bits()),
+            expected_mod_revision: None,
+        })
+    }
+}
+
+/// Measures the puts that `next_put` makes, over one stream. All of them are applied when it returns.
+pub async fn measure(
+    url: &str,
+    window: &Window,
+    next_put: impl FnMut() -> operation::Operation + Send + 'static,
+) -> Result<Sample> {
     let mut service = KvServiceClient::new(client::connect(url).await?);
     let (requests, queue) = mpsc::channel(MESSAGES_IN_FLIGHT);
     // Send time of each message. Responses arrive in request order.
     let (sent, mut pending) = mpsc::channel::<Instant>(MESSAGES_IN_FLIGHT);
     let slots = Arc::new(Semaphore::new(MESSAGES_IN_FLIGHT));
     let end = window.end;
-    let sender = tokio::spawn(send(requests, sent, Arc::clone(&slots), end));
+    let sender = tokio::spawn(send(requests, sent, Arc::clone(&slots), end, next_put));
     let mut responses = service
         .pipeline(ReceiverStream::new(queue))
         .await?
@@ -80,18 +96,13 @@ async fn send(
     sent: mpsc::Sender<Instant>,
     slots: Arc<Semaphore>,
     end: Instant,
+    mut next_put: impl FnMut() -> operation::Operation + Send + 'static,
 ) -> Result<()> {
-    let mut random = Random::new(7);
     while Instant::now() < end {
         slots.acquire().await?.forget();
         let operations = (0..MESSAGE_OPERATIONS)
-            .map(|_| SetRequest {
-                key: data::key(random.below(BENCH_KEYS)),
-                value: data::value(VALUE_BYTES, random.bits()),
-                expected_mod_revision: None,
-            })
-            .map(|set| Operation {
-                operation: Some(operation::Operation::Set(set)),
+            .map(|_| Operation {
+                operation: Some(next_put()),
             })
             .collect();
         sent.send(Instant::now())

@@ -43,15 +43,21 @@ pub struct Subject {
 impl Subject {
     /// Starts `size` members on fresh directories and waits until they serve.
     pub async fn start(program: &Program, size: u64, etcd_flags: &[&str]) -> Result<Self> {
+        let config = match program.kind {
+            Kind::Etcd => etcd_flags.join("\n"),
+            Kind::Center => String::new(),
+        };
+        Self::start_with(program, size, config).await
+    }
+
+    /// Like [`Subject::start`], with further lines for each member's configuration.
+    pub async fn start_with(program: &Program, size: u64, config: String) -> Result<Self> {
         let kind = program.kind;
         let plan = cluster::Plan {
             kind,
             size,
             program: program.path.clone(),
-            config: match kind {
-                Kind::Etcd => etcd_flags.join("\n"),
-                Kind::Center => String::new(),
-            },
+            config,
             ..cluster::Plan::default()
         };
         let cluster = tokio::task::spawn_blocking(|| Cluster::start(plan)).await??;
@@ -79,9 +85,33 @@ impl Subject {
 
     /// Mean resident memory of a member, in bytes.
     pub fn resident_bytes(&self) -> Result<f64> {
+        self.mean(|usage| usage.resident_bytes)
+    }
+
+    /// The mean of the members' highest resident memory since their start, in bytes.
+    pub fn peak_bytes(&self) -> Result<f64> {
+        self.mean(|usage| usage.peak_bytes)
+    }
+
+    fn mean(&self, figure: impl Fn(Usage) -> u64) -> Result<f64> {
         let pids = self.pids()?;
-        let each = pids.iter().map(|pid| Ok(Usage::of(*pid)?.resident_bytes));
+        let each = pids.iter().map(|pid| Usage::of(*pid).map(&figure));
         Ok(each.sum::<Result<u64>>()? as f64 / pids.len() as f64)
+    }
+
+    /// Each member's value of a metric that is a whole number and has no labels.
+    pub async fn metric(&self, name: &str) -> Result<Vec<u64>> {
+        let mut values = Vec::new();
+        for id in self.cluster.ids() {
+            let url = format!("{}/metrics", self.cluster.member(id)?.http_url());
+            let page = tokio::task::spawn_blocking(move || fetch(&url)).await??;
+            let value = page
+                .lines()
+                .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
+                .with_context(|| format!("member {id} has no metric {name}"))?;
+            values.push(value.parse::<u64>()?);
+        }
+        Ok(values)
     }
 
     /// Member URLs, leader first, so that the election result does not decide whether a single client's writes are
@@ -106,6 +136,17 @@ impl Subject {
         let ids = self.cluster.ids().into_iter();
         ids.map(|id| Ok(self.cluster.member(id)?.pid())).collect()
     }
+}
+
+fn fetch(url: &str) -> Result<String> {
+    let request = ureq::get(url)
+        .config()
+        .timeout_global(Some(client::CALL_TIMEOUT));
+    let mut response = request
+        .build()
+        .call()
+        .with_context(|| format!("get {url}"))?;
+    Ok(response.body_mut().read_to_string()?)
 }
 
 /// Waits until the process has finished its background work, such as compactions.

@@ -92,6 +92,60 @@ pub struct Run {
     pub resident: PerServer<f64>,
 }
 
+/// One measurement of a named quantity.
+#[derive(Debug)]
+pub struct Figure {
+    /// The quantity and its unit. Figures with the same name share a row.
+    pub name: String,
+    /// The measured value.
+    pub value: f64,
+    /// The limit to print beside it; may be empty.
+    target: &'static str,
+}
+
+impl Figure {
+    /// A figure without a target.
+    pub fn new(name: impl Into<String>, value: f64) -> Self {
+        Self {
+            name: name.into(),
+            value,
+            target: "",
+        }
+    }
+
+    /// The same figure with a target.
+    pub fn with_target(self, target: &'static str) -> Self {
+        Self { target, ..self }
+    }
+}
+
+/// The figures of one line, in the order of their first measurement.
+#[derive(Debug, Default)]
+pub struct Figures(Vec<FigureRow>);
+
+#[derive(Debug)]
+struct FigureRow {
+    name: String,
+    target: &'static str,
+    values: PerServer<f64>,
+}
+
+impl Figures {
+    /// Records one measurement.
+    pub fn add(&mut self, program: &Program, figure: Figure) {
+        let found = self.0.iter().position(|row| row.name == figure.name);
+        let index = found.unwrap_or(self.0.len());
+        if found.is_none() {
+            self.0.push(FigureRow {
+                name: figure.name,
+                target: figure.target,
+                values: PerServer::default(),
+            });
+        }
+        self.0[index].values.add(program, figure.value);
+    }
+}
+
 /// Describes the machine, and the version of `etcd`.
 pub fn machine(etcd: Option<&Path>) -> Result<String> {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
@@ -170,6 +224,32 @@ pub fn large(stores: &[Large]) -> String {
             mib(store.after_stop.resident_bytes as f64),
             store.get.cpu_us,
             store.page.cpu_us,
+        );
+    }
+    out
+}
+
+/// The table of a line with targets. The column `rounds` has our lowest and highest value.
+pub fn figures(line: &str, nodes: u64, measured: &Figures) -> String {
+    let mut out = format!(
+        "| `{line}`, {nodes} member(s) | median | target | rounds | spread | to baseline |\n\
+         |---|--:|--:|--:|--:|--:|\n"
+    );
+    for FigureRow {
+        name,
+        target,
+        values,
+    } in &measured.0
+    {
+        let lowest = values.center.iter().copied().fold(f64::INFINITY, f64::min);
+        let highest = values.center.iter().copied().fold(0.0, f64::max);
+        let decimals: usize = if lowest < 100.0 { 2 } else { 0 };
+        let _infallible = writeln!(
+            out,
+            "| {name} | {} | {target} | {lowest:.decimals$}-{highest:.decimals$} | {} | {} |",
+            values.cell(decimals, |value| *value),
+            values.spread(|value| *value),
+            values.change(|value| *value),
         );
     }
     out

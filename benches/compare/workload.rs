@@ -130,7 +130,9 @@ impl Workload {
                 };
                 calls(Operation::PUT, clients).await
             }
-            Self::OneConnection => pipeline::measure(&urls[0], &window).await,
+            Self::OneConnection => {
+                pipeline::measure(&urls[0], &window, pipeline::overwrites()).await
+            }
         }
     }
 }
