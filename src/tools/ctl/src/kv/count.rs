@@ -28,5 +28,5 @@ pub async fn run(session: Session, output: &Output, count: &Count) -> Result<(),
         revision: response.revision,
         count: response.count,
     };
-    Ok(output.print(&counted, |counted| format!("{}\n", counted.count))?)
+    Ok(output.print(&counted, |counted| counted.count.to_string())?)
 }
