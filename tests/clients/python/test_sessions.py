@@ -136,8 +136,13 @@ class Wills(unittest.TestCase):
             center.kill(leader := center.leader())
             center.start(leader)
 
+        def reach(prefix: str, keys: int) -> None:
+            """Waits in steps, so that the deadline limits a standstill and not the speed of the machine."""
+            while (count := client.count(prefix)) < keys:
+                until(f"more keys in {prefix}", lambda: client.count(prefix) > count)
+
         connecting = start("connect")
-        until("the clients", lambda: client.count("mqtt/wills/") == 1200)
+        reach("mqtt/wills/", 1200)
         connecting.kill()
         kill_leader()
         until("a due will", lambda: client.count("mqtt/wills/", label="due=true"))
@@ -146,11 +151,12 @@ class Wills(unittest.TestCase):
 
         brokers = [start("fire"), start("fire")]
         for fired in 1, 300:
-            until("wills", lambda least=fired: client.count("mqtt/outbox/") >= least)  # type: ignore[misc]
+            reach("mqtt/outbox/", fired)
             brokers.pop(0).kill()
             kill_leader()
             brokers.append(start("fire"))
-        until("all wills", lambda: client.count("mqtt/wills/") == 200)
+        reach("mqtt/outbox/", 1000)
+        self.assertEqual(client.count("mqtt/wills/"), 200)
         outbox = list(client.list("mqtt/outbox/"))
         expected = sorted(f"client-{it}".encode() for it in range(1200) if it % 6)
         self.assertEqual(sorted(it.value for it in outbox), expected)
