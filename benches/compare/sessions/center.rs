@@ -44,7 +44,7 @@ async fn connect(url: &str) -> Result<KvServiceClient<Channel>> {
 pub struct Center {
     /// The members.
     pub subject: Subject,
-    /// Their URLs, leader first.
+    /// The members' URLs, leader first.
     pub urls: Vec<String>,
 }
 

@@ -18,7 +18,7 @@ use crate::table::Figure;
 /// The clients whose latency is measured.
 const OTHERS: Clients = Clients::open(500.0);
 
-/// Their puts before the expiry are measured for this many times as long as usual, which steadies the p99.
+/// The other clients' puts before the expiry are measured this many times as long as usual, which steadies the p99.
 const WINDOW_FACTOR: f64 = 5.0;
 
 /// The warm-up of those clients, before each of the two measurements.

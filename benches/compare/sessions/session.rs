@@ -39,17 +39,17 @@ impl Session {
         }
     }
 
-    /// Its key, which starts with [`PREFIX`].
+    /// The session's key, which starts with [`PREFIX`].
     pub fn key(self) -> Bytes {
         format!("/sessions/{:016x}", self.id).into()
     }
 
-    /// Its value.
+    /// The session's value, which is the same in every run.
     pub fn value(self) -> Bytes {
         data::value(VALUE_BYTES, self.id)
     }
 
-    /// Its labels.
+    /// The labels of the session's user and broker.
     pub fn labels(self) -> [Label; 2] {
         [user(self.user), broker(self.broker)]
     }

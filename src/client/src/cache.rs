@@ -38,9 +38,9 @@ pub struct Cache {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CacheContents {
-    /// The position of the cache.
+    /// The revision up to which `items` has all changes.
     pub revision: i64,
-    /// By key.
+    /// The items, by their keys.
     pub items: BTreeMap<Bytes, Item>,
 }
 
@@ -118,7 +118,7 @@ impl Cache {
             .is_some_and(|heard| heard.elapsed() < SILENCE_MAX)
     }
 
-    /// Waits until the cache has a revision, such as that of a write.
+    /// Waits until the cache has a revision, such as that of a write. Cancel safe.
     ///
     /// # Errors
     /// After the client's deadline: why the cache cannot follow, or else [`Error::Unavailable`].

@@ -16,7 +16,7 @@ pub(super) struct Position {
     is_ahead: bool,
     /// The first events of a revision that comes in several messages.
     partial: VecDeque<KeyEvent>,
-    /// Each with whether deadlines have caused it.
+    /// The events to deliver, each with whether deadlines have caused it.
     ready: VecDeque<(WatchEvent, bool)>,
     by_deadline: bool,
 }

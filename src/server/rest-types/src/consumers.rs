@@ -29,7 +29,7 @@ pub struct ConsumerGroupView {
     pub expired_records: Option<u64>,
     /// A member that does not poll for this long is evicted, if another can take over.
     pub poll_limit_ms: Option<u64>,
-    /// It is deleted after this long without members and without a store of offsets; null means never.
+    /// The consumer group is deleted after this long without members and without a store of offsets; null means never.
     pub expiry_ms: Option<u64>,
     /// The lag every five seconds, oldest first, for up to 15 minutes under one leader of the center. Absent in lists.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -73,7 +73,7 @@ pub enum LagWarning {
     /// The consumer group is more than 30 seconds behind, and the lag has grown for a minute, or from one burst of
     /// writes to the next.
     Growing,
-    /// It has lag and no members, and no broker has lately stored its offsets.
+    /// The consumer group has lag and no members, and no broker has lately stored its offsets.
     Abandoned,
     /// A member with lag has exceeded the poll limit, and is not evicted.
     Stalled,

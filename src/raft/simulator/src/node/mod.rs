@@ -189,7 +189,7 @@ pub(crate) struct Running {
     leases: Leases,
     watches: Watches,
     controller: RegistryController,
-    /// Its latest proposal to act on the deadlines of keys.
+    /// This member's latest proposal to act on the deadlines of keys.
     expiring: Option<OpId>,
     ticks: u64,
     maintenance_pending: bool,

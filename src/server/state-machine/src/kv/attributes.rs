@@ -20,9 +20,9 @@ const BECOME_DUE: u8 = 2;
 /// What happens to a key at its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// It is deleted.
+    /// The key is deleted.
     Expire,
-    /// It gets the label `due=true`, in a version without a deadline.
+    /// The key gets the label `due=true`, in a version without a deadline.
     BecomeDue,
 }
 
@@ -30,7 +30,7 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
     pub action: Action,
-    /// In log time.
+    /// The log time of the deadline, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 

@@ -29,7 +29,7 @@ pub(super) struct NativeWatch {
     watch: Watch,
     keys: Keys,
     label: Option<Label>,
-    /// For its options.
+    /// The request, kept for the options that filter and shape events.
     request: WatchRequest,
     /// All events up to this revision are sent or in `ready`.
     position: i64,

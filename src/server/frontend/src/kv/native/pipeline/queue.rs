@@ -45,14 +45,14 @@ pub(super) enum Slot {
     Done(OperationResult),
     Write(PendingWrite, WriteKind),
     Read(Read),
-    /// It is first polled at the front of the queue.
+    /// A unary call. It is first polled at the front of the queue, so it sees all earlier operations.
     Call(BoxFuture<'static, OperationResult>),
 }
 
 #[derive(Default)]
 pub(super) struct Queue {
     slots: VecDeque<(Instant, Slot)>,
-    /// How many of them are calls.
+    /// The number of [`Slot::Call`]s, so that admitting a write need not scan the queue.
     calls: usize,
 }
 
