@@ -118,7 +118,7 @@ impl Consumers {
                 if log_time >= group.consumption.idle_since().saturating_add(expiry)
                     && now >= since + expiry.min(OBSERVED_EMPTY_MS)
                 {
-                    commands.push(Command::DeleteGroup { group: group.id });
+                    commands.push(Command::delete_consumers(group, true));
                 }
             }
         }

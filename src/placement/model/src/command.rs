@@ -71,7 +71,8 @@ pub enum Command {
     CreateGroup(NewGroup),
     /// Changes the policy or the rules of a group, or adds shards.
     UpdateGroup(GroupChange),
-    /// Removes a group and its shards.
+    /// Removes a group and its shards. Refused for a consumer group that has [`Consumption::stored`], since its proposer
+    /// has not seen that store.
     DeleteGroup { group: GroupId },
     /// Elects new leaders for at most [`BATCH_MAX`] shards whose leader may no longer lead, highest group priority
     /// first.
@@ -221,6 +222,9 @@ pub enum Command {
     /// Sets all offsets of a batch or none, in consumer groups without members, which it creates if need be. Like a
     /// commit, it does not usually advance the revision.
     StoreOffsets(OffsetBatch),
+    /// Removes a consumer group that has [`Consumption::stored`]. With a time, only if that is still its
+    /// [`Consumption::idle_since`].
+    DeleteStored(GroupId, Option<Millis>),
     /// Begins to seal shards of an elastic group. A broker must lead them, in this leader epoch.
     Reshard(GroupId, Reshard, Option<(Session, u64)>),
     /// Records the end of a shard. The last parent's report seals them all, and creates the children.
@@ -437,6 +441,16 @@ impl Command {
             shard: id,
             to: Some(to),
             expected: Some(shard.shard_epoch),
+        }
+    }
+
+    /// Deletes a consumer group. As an expiry, it spares offsets that are stored before it is applied.
+    pub fn delete_consumers(group: crate::ConsumerGroup<'_>, is_expiry: bool) -> Command {
+        let idle_since = is_expiry.then(|| group.consumption.idle_since());
+        match group.consumption.stored {
+            // A store implies the data format of this command.
+            Some(_) => Command::DeleteStored(group.id, idle_since),
+            None => Command::DeleteGroup { group: group.id },
         }
     }
 }

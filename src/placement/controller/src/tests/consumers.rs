@@ -342,6 +342,35 @@ fn stores_without_a_membership_put_off_the_expiry() {
 }
 
 #[test]
+fn a_store_that_overtakes_the_expiry_is_kept() {
+    let mut rig = Rig::new(0);
+    rig.fleet.run(60);
+    let deletion = |rig: &Rig, is_expiry| {
+        let group = rig.fleet.state.consumer_group(rig.topic, "billing");
+        Command::delete_consumers(group.unwrap(), is_expiry)
+    };
+    // The first store, and a later one.
+    for offset in [7, 8] {
+        let expiry = deletion(&rig, true);
+        rig.fleet.apply(Command::StoreOffsets(OffsetBatch {
+            name: "billing".to_owned(),
+            offsets: [(rig.topic, [(0, offset)].into())].into(),
+            expiry_ms: Some(20_000),
+        }));
+        assert_matches!(rig.fleet.apply(expiry), Reply::Refused(_));
+        let (group, number) = (rig.group, 0);
+        assert_eq!(
+            rig.fleet.state.offset(ShardId { group, number }),
+            Some(offset)
+        );
+        rig.fleet.run(15);
+    }
+    let by_hand = deletion(&rig, false);
+    assert_eq!(rig.fleet.apply(by_hand), Reply::Done);
+    assert!(rig.fleet.state.group(rig.group).is_none());
+}
+
+#[test]
 fn only_a_lag_whose_lows_rise_is_growing() {
     let grows =
         |lag: fn(u64) -> Option<u64>| crate::progress::is_rising(&Vec::from_iter((0..30).map(lag)));

@@ -90,7 +90,10 @@ impl Edit<'_> {
             Command::DescribeBroker(description) => self.describe(description),
             Command::CreateGroup(group) => self.create_group(group),
             Command::UpdateGroup(change) => self.update_group(change),
-            Command::DeleteGroup { group } => self.delete_group(group),
+            Command::DeleteGroup { group } => self.delete_unless(group, |it| it.stored.is_some()),
+            Command::DeleteStored(group, idle_since) => self.delete_unless(group, |it| {
+                idle_since.is_some_and(|time| time != it.idle_since())
+            }),
             Command::ElectBatch { node, after } => self.elect_batch(node, after),
             Command::ShrinkBatch { node, after } => self.shrink_batch(node, after),
             Command::Elect { shards } => self.elect(&shards),

@@ -43,6 +43,20 @@ impl Edit<'_> {
         Ok(Reply::Done)
     }
 
+    /// Deletes a group, unless it is a consumer group that was used after the deletion was proposed.
+    pub(super) fn delete_unless(
+        &mut self,
+        group: GroupId,
+        was_used: impl FnOnce(Consumption) -> bool,
+    ) -> ApplyResult {
+        if self.consumption(group).is_some_and(was_used) {
+            return Err(Rejection::Waiting(
+                "the consumer group has just been used".to_owned(),
+            ));
+        }
+        self.delete_group(group)
+    }
+
     fn check_store(
         &self,
         topic: GroupId,

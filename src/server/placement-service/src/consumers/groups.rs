@@ -220,11 +220,7 @@ impl ConsumerGroups<'_> {
     }
 
     pub async fn delete(self, name: &ConsumerGroupName) -> Result<u64> {
-        let command = |state: &State, _| {
-            Ok(Command::DeleteGroup {
-                group: name.find(state)?.id,
-            })
-        };
+        let command = |state: &State, _| Ok(Command::delete_consumers(name.find(state)?, false));
         self.store
             .administer(format!("delete {name}"), &name.cluster, command)
             .await

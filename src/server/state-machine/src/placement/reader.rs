@@ -142,7 +142,9 @@ impl PlacementReader {
     ) -> (Outcome, impl std::ops::Deref<Target = State>) {
         let mut inner = self.inner.write();
         let gone = match &command {
-            Command::DeleteGroup { group } => inner.state.group(*group).map(|group| group.cluster),
+            Command::DeleteGroup { group } | Command::DeleteStored(group, _) => {
+                inner.state.group(*group).map(|group| group.cluster)
+            }
             Command::DeleteCluster { cluster, .. } => Some(*cluster),
             _ => None,
         };

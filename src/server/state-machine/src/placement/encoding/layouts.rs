@@ -210,6 +210,7 @@ enums! {
         67 @ 5 SeekOffset(commit),
         68 @ 5 SetConsumption(group, change),
         69 @ 6 StoreOffsets(batch),
+        70 @ 6 DeleteStored(group, idle_since),
     }
     Reply {
         0 Refused(rejection), 1 Done, 2 Cluster(cluster), 3 Registered { epoch, liveness },

@@ -233,6 +233,8 @@ fn a_store_of_offsets_needs_format_6_and_is_fenced_like_data() {
     let group = state.consumer_group(GroupId(1), "b").unwrap();
     assert_eq!(added_format(&group.consumption), Some(6));
     assert_eq!(added_format(&Consumption::default()), None);
+    let deletion = Command::DeleteStored(GroupId(2), Some(9));
+    assert_eq!(encode_command(&deletion)[..], [6, 70, 2, 1, 9]);
 }
 
 #[test]

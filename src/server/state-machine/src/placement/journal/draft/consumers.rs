@@ -23,7 +23,9 @@ pub(super) fn draft_of(state: &State, command: &Command) -> Option<Draft> {
     let (id, kind, text) = match command {
         Command::Cordon { node, .. } => evicted(node, "by an administrator")?,
         Command::Drain { node, .. } => evicted(node, "because it exceeded the poll limit")?,
-        Command::DeleteGroup { group } => (*group, "consumer_deleted", " was deleted".to_owned()),
+        Command::DeleteGroup { group } | Command::DeleteStored(group, _) => {
+            (*group, "consumer_deleted", " was deleted".to_owned())
+        }
         Command::ResetOffsets(group, offsets) => (
             *group,
             "consumer_reset",
