@@ -123,7 +123,7 @@ impl KvService {
         self.raft.read(claim, deadline, long).await
     }
 
-    /// Refuses another key for a lease whose end would not fit in memory: an expiry cannot be refused.
+    /// Refuses another key or label for a lease whose end would not fit in memory: an expiry cannot be refused.
     pub(super) fn check_lease_room(&self, put: &PutRequest) -> Result<(), ServiceError> {
         let (lease, key) = (put.lease, &put.key);
         if lease == 0 {
@@ -131,22 +131,22 @@ impl KvService {
         }
         let raft = &self.raft;
         let info = raft.published.leases.deadlines().info(lease);
-        let bytes = info.map_or(0, |info| {
-            kv::lease_end_bytes(info.keys as usize, info.key_bytes, put)
-        });
+        let bytes = info.as_ref().map_or(0, kv::lease_end_bytes);
         if bytes < raft.limits.apply_bytes_max {
             return Ok(());
         }
         let request = RangeRequest {
             key: key.clone(),
             keys_only: true,
+            with_attributes: true,
             ..RangeRequest::default()
         };
         let found = raft
             .published
             .kv
             .range(&raft.state.view(), &request, usize::MAX)?;
-        let is_attached = found.kvs.iter().any(|found| found.lease == lease);
-        is_attached.then_some(()).ok_or(ServiceError::LeaseFull)
+        (!kv::grows_lease(put, found.kvs.first()))
+            .then_some(())
+            .ok_or(ServiceError::LeaseFull)
     }
 }

@@ -130,7 +130,7 @@ impl Writer<'_, '_> {
         }
         for (key, found) in &step.keys {
             let old = found.record()?;
-            self.attach(key, old.lease, 0)?;
+            self.attach(key, Some(&old), None)?;
             self.reindex(key, old.attributes, Attributes::default());
             let replaced = if is_ahead && self.is_committed(key) {
                 old.replaced()

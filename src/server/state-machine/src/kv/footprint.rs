@@ -1,18 +1,21 @@
 //! Estimates the memory that a write needs for stored data, before it is proposed. Reads no large value and builds no
 //! response. The result is no part of the log's semantics: it depends on the state at the time of the estimate.
 
+use super::attributes::Attributes;
 use super::error::ReadFailure;
-use super::index;
+use super::index::IndexRows;
 use super::key::Span;
-use super::label::Labels;
+
 use super::plan::Plan;
 use super::record::Record;
 use super::response_limit::{BYTES_MAX, DELETED_MAX, returned_range};
 use super::select::memory_of;
 use super::snapshot::Snapshot;
+use crate::lease::LeaseInfo;
 use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
+use protocol::mvccpb::KeyValue;
 use std::ops::ControlFlow;
 use storage::Read;
 
@@ -30,15 +33,27 @@ fn row_bytes(keys: usize, key_bytes: usize) -> usize {
     ROW_COPIES * (keys * ROW_OVERHEAD_BYTES + key_bytes)
 }
 
-/// The memory for the end of a lease with `keys` keys, whose names have `key_bytes` in total, if each has labels like
-/// those of `put`.
-pub fn lease_end_bytes(keys: usize, key_bytes: usize, put: &PutRequest) -> usize {
-    let labels = put
+/// The memory for the end of a lease.
+pub fn lease_end_bytes(lease: &LeaseInfo) -> usize {
+    ROWS_PER_LEASED_DELETE * row_bytes(lease.keys as usize, lease.key_bytes)
+        + row_bytes(lease.labels.count, lease.labels.bytes)
+}
+
+/// Whether a put makes the end of its lease need more memory. `current` is its key, read with its attributes.
+pub fn grows_lease(put: &PutRequest, current: Option<&KeyValue>) -> bool {
+    let Some(old) = current
+        .filter(|it| it.lease == put.lease)
+        .map(Attributes::of)
+    else {
+        return true;
+    };
+    let new = put
         .options
         .as_ref()
-        .map_or(&[][..], |options| &options.labels);
-    let rows = ROWS_PER_LEASED_DELETE + Labels(labels).count();
-    rows * row_bytes(keys, key_bytes) + ROW_COPIES * keys * labels.len()
+        .map(|options| old.after_put(options, 0));
+    let [old, new] =
+        [old, Attributes(new.as_deref().unwrap_or_default())].map(|it| IndexRows::of(&put.key, it));
+    row_bytes(new.count, new.bytes) > row_bytes(old.count, old.bytes)
 }
 
 /// The memory that a write needs beyond its request.
@@ -139,9 +154,9 @@ impl Touched {
                     } else {
                         ROWS_PER_LEASED_DELETE
                     };
-                    let (index_rows, index_bytes) = index::rows_of(key, record.attributes);
+                    let index = IndexRows::of(key, record.attributes);
                     footprint.applied_bytes +=
-                        rows * row_bytes(1, key.len()) + row_bytes(index_rows, index_bytes);
+                        rows * row_bytes(1, key.len()) + row_bytes(index.count, index.bytes);
                     deleted += 1;
                     deleted <= DELETED_MAX
                 },

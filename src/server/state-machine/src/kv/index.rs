@@ -27,10 +27,35 @@ pub(super) fn is_row(row: &[u8]) -> bool {
     matches!(row, [DEADLINE | LABEL, ..])
 }
 
-/// The number of a version's rows, and the length of their keys together.
-pub(super) fn rows_of(key: &[u8], attributes: Attributes<'_>) -> (usize, usize) {
-    let rows = usize::from(attributes.deadline().is_some()) + attributes.labels().count();
-    (rows, rows * key.len() + attributes.0.len())
+/// The size of some rows of the indexes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct IndexRows {
+    pub count: usize,
+    /// The length of their keys together.
+    pub bytes: usize,
+}
+
+impl IndexRows {
+    /// The rows of a version. Those of a leased key are stored, so the result is part of the log's semantics.
+    pub fn of(key: &[u8], attributes: Attributes<'_>) -> IndexRows {
+        let count = usize::from(attributes.deadline().is_some()) + attributes.labels().count();
+        let bytes = count * key.len() + attributes.0.len();
+        IndexRows { count, bytes }
+    }
+
+    pub(crate) fn plus(self, other: IndexRows) -> IndexRows {
+        IndexRows {
+            count: self.count.saturating_add(other.count),
+            bytes: self.bytes.saturating_add(other.bytes),
+        }
+    }
+
+    pub(crate) fn minus(self, other: IndexRows) -> IndexRows {
+        IndexRows {
+            count: self.count.saturating_sub(other.count),
+            bytes: self.bytes.saturating_sub(other.bytes),
+        }
+    }
 }
 
 /// A lower bound in the index of deadlines: a row's key without its tag, or the beginning of that.

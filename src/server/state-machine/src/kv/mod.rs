@@ -58,8 +58,9 @@ pub use check::{
 };
 pub use error::ReadFailure;
 pub use event::{COPIES_MAX as EVENT_COPIES_MAX, Event, LabelChange, Revision};
-pub use footprint::{Footprint, Touched, lease_end_bytes};
+pub use footprint::{Footprint, Touched, grows_lease, lease_end_bytes};
 pub use hash::HistoryHash;
+pub use index::IndexRows;
 pub use label::{Label, encode_labels};
 pub use large::{BYTES_MIN as LARGE_VALUE_BYTES_MIN, FORMAT as LARGE_VALUE_FORMAT};
 pub use page::{Page, PageRequest};

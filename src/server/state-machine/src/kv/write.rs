@@ -3,6 +3,7 @@
 
 use super::attributes::Attributes;
 use super::event::NewEvent;
+use super::index::IndexRows;
 use super::key::{Position, history_key};
 use super::record::{Change, OwnedRecord, Record, Replaced, Value, version_bytes};
 use super::snapshot::Snapshot;
@@ -162,7 +163,7 @@ impl<'w, 'b> Writer<'w, 'b> {
             attributes: new.attributes,
             value: self.place(new.value)?,
         };
-        self.attach(key, old.map_or(0, |old| old.lease), record.lease)?;
+        self.attach(key, old.as_ref(), Some(&record))?;
         self.reindex(
             key,
             old.map(|old| old.attributes).unwrap_or_default(),
@@ -224,16 +225,26 @@ impl<'w, 'b> Writer<'w, 'b> {
         Ok(Value::Inline(value))
     }
 
-    /// Moves a key from lease `old` to lease `new`; 0 means no lease.
-    pub(super) fn attach(&mut self, key: &[u8], old: i64, new: i64) -> Result<()> {
+    /// Moves a key from the lease of its `old` version to that of its `new` one.
+    pub(super) fn attach(
+        &mut self,
+        key: &[u8],
+        old: Option<&Record<'_>>,
+        new: Option<&Record<'_>>,
+    ) -> Result<()> {
+        let attachment = |record: Option<&Record<'_>>| {
+            let leased = record.filter(|record| record.lease != 0)?;
+            Some((leased.lease, IndexRows::of(key, leased.attributes)))
+        };
+        let (old, new) = (attachment(old), attachment(new));
         if old == new {
             return Ok(());
         }
-        if old != 0 {
-            self.leases.detach(old, key, self.batch)?;
+        if let Some((lease, labels)) = old {
+            self.leases.detach(lease, key, labels, self.batch)?;
         }
-        if new != 0 {
-            self.leases.attach(new, key, self.batch);
+        if let Some((lease, labels)) = new {
+            self.leases.attach(lease, key, labels, self.batch);
         }
         Ok(())
     }

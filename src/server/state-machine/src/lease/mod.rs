@@ -15,11 +15,12 @@ pub use protocol::placement::internal::v1::LeaseRef;
 pub use reader::{Counters, LeaseReader, Revocation};
 pub use store::Store;
 
+use crate::kv::IndexRows;
 use storage::{Family, Read, Result};
 
 /// Lease id -> record.
 const LEASE: Family = Family("lease");
-/// Lease id and user key -> empty value.
+/// Lease id and user key -> the key's [`IndexRows`]; empty without labels.
 const LEASE_KEY: Family = Family("lease_key");
 
 /// The column families owned by this state machine.
@@ -41,6 +42,8 @@ pub struct LeaseInfo {
     pub keys: u64,
     /// The total size of their names, counted in the same way.
     pub key_bytes: usize,
+    /// The rows of their labels, counted in the same way.
+    pub labels: IndexRows,
 }
 
 /// A lease's remaining time, to be written to the log.

@@ -1,6 +1,7 @@
 //! Encoding of lease records and their row keys.
 
 use super::{LEASE, LEASE_KEY, LeaseInfo, TTL_MAX};
+use crate::kv::IndexRows;
 use bytes::{Buf, BufMut};
 use prost::encoding::{decode_varint, encode_varint};
 use storage::{Error, Family};
@@ -60,6 +61,29 @@ pub(super) fn decode(bytes: &[u8]) -> Result<LeaseInfo, Error> {
         remaining_ms,
         keys: 0,
         key_bytes: 0,
+        labels: IndexRows::default(),
+    })
+}
+
+/// The value of an attached key's row.
+pub(super) fn encode_labels(labels: IndexRows) -> Vec<u8> {
+    let mut value = Vec::new();
+    if labels.count > 0 {
+        encode_varint(labels.count as u64, &mut value);
+        encode_varint(labels.bytes as u64, &mut value);
+    }
+    value
+}
+
+pub(super) fn decode_labels(mut value: &[u8]) -> Result<IndexRows, Error> {
+    if value.is_empty() {
+        return Ok(IndexRows::default());
+    }
+    let mut number =
+        || decode_varint(&mut value).map_err(|_| corrupt(LEASE_KEY, "truncated varint"));
+    Ok(IndexRows {
+        count: number()? as usize,
+        bytes: number()? as usize,
     })
 }
 

@@ -3,6 +3,7 @@
 
 use super::record::{self, ID_BYTES, after_id, attached_key, decode, encode, id_key, split_id};
 use super::{Checkpoint, LEASE, LEASE_KEY, LeaseInfo, LeaseReader, LeaseRef, TTL_MAX};
+use crate::kv::IndexRows;
 use crate::kv::Rejection;
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -47,11 +48,12 @@ impl Store {
         }
         drop(cursor);
         let mut cursor = reader.scan(LEASE_KEY, &[], None, Order::Forward)?;
-        while let Some((key, _)) = cursor.entry() {
+        while let Some((key, labels)) = cursor.entry() {
             let (id, _) = split_id(LEASE_KEY, key)?;
             let info: &mut LeaseInfo = leases.get_mut(&id).ok_or_else(record::missing_lease)?;
             info.keys += 1;
             info.key_bytes += key.len() - ID_BYTES;
+            info.labels = info.labels.plus(record::decode_labels(labels)?);
             cursor.advance()?;
         }
         drop(cursor);
@@ -113,6 +115,7 @@ impl Store {
             remaining_ms: 0,
             keys: 0,
             key_bytes: 0,
+            labels: IndexRows::default(),
         };
         batch.put(LEASE, &id_key(id), &encode(&info));
         self.leases.insert(id, info);
@@ -162,12 +165,17 @@ impl Store {
     ///
     /// # Panics
     /// When the lease does not exist. Such a put is rejected earlier.
-    pub fn attach(&mut self, id: i64, key: &[u8], batch: &mut ApplyBatch<'_>) {
+    pub fn attach(&mut self, id: i64, key: &[u8], labels: IndexRows, batch: &mut ApplyBatch<'_>) {
         let info = self.leases.get_mut(&id);
         let info = info.expect("a put with a missing lease is rejected earlier");
         info.keys += 1;
         info.key_bytes += key.len();
-        batch.put(LEASE_KEY, &attached_key(id, key), &[]);
+        info.labels = info.labels.plus(labels);
+        batch.put(
+            LEASE_KEY,
+            &attached_key(id, key),
+            &record::encode_labels(labels),
+        );
         self.changes.push(Change::Touched(id));
     }
 
@@ -175,12 +183,19 @@ impl Store {
     ///
     /// # Errors
     /// When it is not attached, which means the key and lease tables are inconsistent.
-    pub fn detach(&mut self, id: i64, key: &[u8], batch: &mut ApplyBatch<'_>) -> Result<()> {
+    pub fn detach(
+        &mut self,
+        id: i64,
+        key: &[u8],
+        labels: IndexRows,
+        batch: &mut ApplyBatch<'_>,
+    ) -> Result<()> {
         let info = self.leases.get_mut(&id);
         let info = info.filter(|info| info.keys > 0);
         let info = info.ok_or_else(record::missing_lease)?;
         info.keys -= 1;
         info.key_bytes = info.key_bytes.saturating_sub(key.len());
+        info.labels = info.labels.minus(labels);
         batch.delete(LEASE_KEY, &attached_key(id, key));
         self.changes.push(Change::Touched(id));
         Ok(())

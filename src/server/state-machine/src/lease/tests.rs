@@ -303,6 +303,54 @@ fn stale_reference_does_not_affect_regranted_lease() {
 }
 
 #[test]
+fn end_of_a_lease_is_estimated_with_the_labels_of_each_key() {
+    let put = |key: &'static str, labels: &[(&str, &str)]| PutRequest {
+        key: key.into(),
+        lease: 7,
+        options: Some(protocol::placement::internal::v1::PutOptions {
+            labels: kv::encode_labels(labels.iter().copied()).expect("valid labels"),
+            ..Default::default()
+        }),
+        ..PutRequest::default()
+    };
+    let bytes = |fixture: &Fixture| kv::lease_end_bytes(&fixture.info(7).expect("a lease"));
+    let mut fixture = Fixture::new();
+    fixture.grant(7, 60).expect("a lease");
+    fixture.put("a", 7).expect("a put");
+    fixture.put("b", 7).expect("a put");
+    let plain = bytes(&fixture);
+
+    let long = "v".repeat(255);
+    fixture
+        .put_request(put("a", &[("n", &long)]))
+        .expect("a put");
+    fixture.put("b", 7).expect("a put");
+    let labeled = bytes(&fixture);
+    assert!(labeled > plain + long.len());
+    let mut fixture = fixture.reopen();
+    assert_eq!(bytes(&fixture), labeled);
+
+    let read = RangeRequest {
+        key: "a".into(),
+        with_attributes: true,
+        ..RangeRequest::default()
+    };
+    let view = fixture.stores.state.view();
+    let found = fixture.published.kv.range(&view, &read, usize::MAX);
+    let found = found.expect("a read").kvs;
+    drop(view);
+    assert!(!kv::grows_lease(&put("a", &[("m", &long)]), found.first()));
+    assert!(kv::grows_lease(
+        &put("a", &[("m", ""), ("n", &long)]),
+        found.first()
+    ));
+    assert!(kv::grows_lease(&put("c", &[]), None));
+
+    fixture.put("a", 7).expect("a put");
+    assert_eq!(bytes(&fixture), plain);
+}
+
+#[test]
 fn leases_survive_restart() {
     let mut fixture = Fixture::new();
     fixture.grant(i64::MAX, 60).expect("a lease");

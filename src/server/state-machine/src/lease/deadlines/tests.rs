@@ -14,6 +14,7 @@ fn info(ttl: i64, remaining_ms: u64) -> LeaseInfo {
         remaining_ms,
         keys: 0,
         key_bytes: 0,
+        labels: Default::default(),
     }
 }
 
