@@ -2,18 +2,18 @@
 
 use consensus::{Handle, Role};
 use futures::future::BoxFuture;
-use state_machine::kv::KvReader;
+use state_machine::kv::{KvReader, Overdue};
 use state_machine::machine::{self, Reply};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use storage::StateStore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// How often deadlines are checked. A key may outlive its deadline by this much.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// Keys per log entry. Applying it delays the next write by about a millisecond.
+/// Keys per log entry. Applying it delays the next write by a few milliseconds.
 const KEYS_MAX: u32 = 128;
 /// Time limit for a proposal. It exceeds an outage, so a leader that could not commit for so long begins a grace.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_millis(2 * state_machine::kv::OUTAGE_MS);
@@ -32,11 +32,13 @@ impl Expiry {
     pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, Result<(), !>> {
         Box::pin(async move {
             let expiring = async {
-                let mut was_in_grace = false;
+                let (mut was_in_grace, mut done_ms) = (false, None);
                 loop {
-                    // After an entry it sleeps as long as that took, which leaves clients at least half of the time.
-                    let took = self.step(&mut was_in_grace).await;
-                    sleep(took.map_or(CHECK_INTERVAL, |took| took.min(CHECK_INTERVAL))).await;
+                    // One small entry is in flight at a time, so each waits behind the clients' writes.
+                    done_ms = self.step(&mut was_in_grace, done_ms).await;
+                    if done_ms.is_none() {
+                        sleep(CHECK_INTERVAL).await;
+                    }
                 }
             };
             stop.run_until_cancelled(expiring).await;
@@ -44,8 +46,10 @@ impl Expiry {
         })
     }
 
-    /// Proposes one command if a deadline has passed, and returns how long that took.
-    async fn step(&self, was_in_grace: &mut bool) -> Option<Duration> {
+    /// Proposes one command if a deadline has passed, and returns the time up to which it has acted.
+    /// Right after a command up to `done_ms`, another follows only for keys that were left over. Keys that expire in a
+    /// steady stream thus share their entries.
+    async fn step(&self, was_in_grace: &mut bool, done_ms: Option<u64>) -> Option<u64> {
         let (status, deadlines) = (self.handle.status(), &self.published.deadlines);
         let late_ms = &self.published.expiry_delay_ms;
         if status.leader.is_none() || !self.handle.is_time_known() {
@@ -81,10 +85,11 @@ impl Expiry {
                 .map_or(0, |overdue| now_ms - overdue.time_ms),
             Relaxed,
         );
-        let command = machine::encode_keys_expire(overdue.filter(|_| !is_in_grace)?.command);
-        let started = Instant::now();
+        let is_left = |overdue: &Overdue| done_ms.is_none_or(|done_ms| overdue.time_ms <= done_ms);
+        let overdue = overdue.filter(|overdue| !is_in_grace && is_left(overdue))?;
+        let command = machine::encode_keys_expire(overdue.command);
         match timeout(PROPOSAL_TIMEOUT, self.handle.propose(command)).await {
-            Ok(Ok(_)) => return Some(started.elapsed()),
+            Ok(Ok(_)) => return Some(now_ms),
             Ok(Err(error)) => log::debug!("cannot act on the deadlines of keys: {error}"),
             Err(_) => log::warn!("timed out acting on the deadlines of keys"),
         }
