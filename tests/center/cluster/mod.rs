@@ -28,5 +28,7 @@ mod record;
 mod rejection;
 mod returning;
 mod rolling;
+mod session_calls;
+mod sessions;
 mod sick_members;
 mod two_centers;

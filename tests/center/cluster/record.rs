@@ -13,6 +13,7 @@ use simulator::linear::{Call, CheckResult, Operation, Response, check};
 use tokio::task::JoinSet;
 
 use super::calls::execute;
+use super::session_calls::{PREFIX, Sessions};
 
 /// Search limit per group of keys; ten times what the longest of these histories has needed.
 const STEPS_MAX: u64 = 20_000_000;
@@ -26,6 +27,8 @@ pub struct Mix {
     pub keys: u64,
     /// Use serializable instead of linearizable reads.
     pub serializable: bool,
+    /// Use labels, deadlines and a cache instead of etcd's API.
+    pub sessions: bool,
 }
 
 impl Default for Mix {
@@ -34,6 +37,7 @@ impl Default for Mix {
             clients: 12,
             keys: 10,
             serializable: false,
+            sessions: false,
         }
     }
 }
@@ -67,8 +71,20 @@ impl Clients {
     /// Connects every client to every member and starts them.
     pub async fn start(urls: &[String], mix: Mix) -> Result<Self> {
         let mut members = Vec::new();
+        let cache = if mix.sessions {
+            Some(
+                placement_client::Client::new(urls.to_vec())?
+                    .cache(PREFIX)
+                    .await?,
+            )
+        } else {
+            None
+        };
         for url in urls {
-            members.push(client::kv(url).await?);
+            members.push(match &cache {
+                Some(cache) => Member::Native(Sessions::connect(url, cache.clone()).await?),
+                None => Member::Etcd(client::kv(url).await?),
+            });
         }
         let shared = Arc::new(Shared {
             start: Instant::now(),
@@ -158,9 +174,16 @@ impl History {
     }
 }
 
+/// A connection to a member.
+#[derive(Clone)]
+enum Member {
+    Etcd(Kv),
+    Native(Sessions),
+}
+
 struct Client {
     number: usize,
-    members: Vec<Kv>,
+    members: Vec<Member>,
     /// The member it normally uses; advances after an error.
     home: usize,
     random: Random,
@@ -182,7 +205,10 @@ impl Client {
                 self.home
             };
             let invoked = self.shared.now();
-            let outcome = execute(&mut self.members[member], &call, self.serializable).await;
+            let outcome = match &mut self.members[member] {
+                Member::Etcd(kv) => execute(kv, &call, self.serializable).await,
+                Member::Native(sessions) => sessions.execute(&call).await,
+            };
             let returned = self.shared.now();
             let failed = outcome.is_err();
             let answer = match outcome {
@@ -266,5 +292,5 @@ impl Client {
 }
 
 fn key(slot: usize) -> String {
-    format!("linear/{slot}")
+    format!("{PREFIX}{slot}")
 }
