@@ -2,6 +2,7 @@
 //! effect of every action. Screenshots are saved in `target/console-screenshots`.
 
 mod actions;
+mod attributes;
 mod browser;
 mod consumers;
 mod driver;

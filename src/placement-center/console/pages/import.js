@@ -7,8 +7,9 @@ import { plural } from '../words.js';
 
 /** @typedef {{ name: string, count: number }} Imported */
 
-/** A topic's name may contain commas. */
-const LINE = /^(.+),\s*(\d+)\s*,\s*(\d+)\s*$/;
+/** A line of CSV: the topic with or without quotes, and two numbers. */
+const LINE = /^(?:"((?:[^"]|"")+)"|([^",][^,]*)),\s*"?(\d+)"?\s*,\s*"?(\d+)"?\s*$/;
+const HEADER = /,[^,]*offset[^,]*$/i;
 
 /**
  * @param {import('../visit.js').Visit} visit
@@ -36,14 +37,15 @@ export function importButton(visit) {
 }
 
 /**
- * Throws an error that names the first wrong line. Empty lines are skipped.
+ * Throws an error that names the first wrong line. Empty lines and a header are skipped.
  * @param {string} text
  * @returns {{ group: string, shard: number, offset: number }[]}
  */
 function offsetsOf(text) {
     return text.split('\n').flatMap((line, index) => {
-        if (!line.trim()) return [];
-        const [, group, shard, offset] = LINE.exec(line) ?? [];
+        if (/^[\s,]*$/.test(line) || (index === 0 && HEADER.test(line))) return [];
+        const [, quoted, plain, shard, offset] = LINE.exec(line) ?? [];
+        const group = quoted?.replaceAll('""', '"') ?? plain;
         if (!group) throw new Error(`Line ${index + 1} is not topic,partition,offset with two whole numbers from 0.`);
         if (!Number.isSafeInteger(Number(offset))) {
             throw new Error(`The offset in line ${index + 1} is too large for a browser. Use placement-ctl.`);
