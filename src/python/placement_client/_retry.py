@@ -23,6 +23,7 @@ REFUSALS = {
     "UNAUTHENTICATED",
     "UNIMPLEMENTED",
 }
+UNKNOWN_METHOD = "the member does not have this call; upgrade the center first"
 FIRST_PAUSE_S = 0.1
 PAUSE_MAX_S = 5.0
 
@@ -50,7 +51,8 @@ class AttemptError(Exception):
 
 
 def classify(error: grpc.RpcError) -> AttemptError:
-    code, text = error.code().name, error.details() or error.code().name
+    code = error.code().name
+    text = error.details() or (UNKNOWN_METHOD if code == "UNIMPLEMENTED" else code)
     metadata = {it.key: str(it.value) for it in error.trailing_metadata() or ()}
     outcome, decision = metadata.get("placement-outcome"), Decision.UNKNOWN
     if outcome == "not-applied":

@@ -333,15 +333,23 @@ impl Error {
             .map(|outcome| outcome == "unknown");
         let broken_off =
             matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled) || transport;
+        let reason = status.metadata().get(REASON_METADATA);
         Error::Refused {
             endpoint,
-            message: if status.message().is_empty() {
-                "no message".to_owned()
-            } else {
-                status.message().to_owned()
+            message: match status.message() {
+                "" if status.code() == Code::Unimplemented => {
+                    "it does not have this call; upgrade the center first".to_owned()
+                }
+                "" => "no message".to_owned(),
+                message if reason.is_some_and(|reason| reason == "too_many_leases") => {
+                    format!(
+                        "{message}; each put with --ttl grants one, and --expire-after needs none"
+                    )
+                }
+                message => message.to_owned(),
             },
             code: status.code(),
-            lacks_login: match status.metadata().get(REASON_METADATA) {
+            lacks_login: match reason {
                 Some(reason) => reason == "user_missing",
                 // As from etcd.
                 None => Refusal::of(status.message()) == Some(Refusal::LoginMissing),
