@@ -4,11 +4,13 @@ import re
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from typing import Any
+from unittest import mock
 
 from center import DEADLINE_S, ROOT, Center, until
 from marks import slow
-from placement_client import Client, Condition, Event, InvalidError, Operation, RefusedError
+from placement_client import Client, Condition, Event, InvalidError, Operation, OutcomeUnknownError, RefusedError
 
 
 def guide_source() -> str:
@@ -101,25 +103,58 @@ class Keys(unittest.TestCase):
         sessions["disconnect"](client, "car-7", new)
         until("the expiry", lambda: client.count("mqtt/") == 0)
 
+    def test_the_guide_ousts_no_newer_connection_after_a_lost_reply(self) -> None:
+        client, sessions = self.client, guide()
+        newer = []
+
+        def lose_first_reply(*when: Any, **lists: Any) -> Any:
+            result = client.txn(*when, **lists)
+            if newer:
+                return result
+            newer.append(sessions["connect"](client, "car-7", "ann", "new"))
+            raise OutcomeUnknownError("the reply was lost")
+
+        with suppress(OutcomeUnknownError):
+            sessions["connect"](mock.Mock(txn=lose_first_reply), "car-7", "ann", "old")
+        self.assertTrue(sessions["keep_alive"](client, "car-7", newer[0]))
+
 
 # Connects 1,200 clients if it is told to, and otherwise fires wills.
 BROKER = """
 import sys, time
 from concurrent.futures import ThreadPoolExecutor
-from placement_client import Client
+from contextlib import suppress
+from placement_client import Client, OutcomeUnknownError
 import sessions
 
 center = Client(sys.argv[1], timeout=60)
 if sys.argv[2] == "fire":
     sessions.fire_wills(center)
 sessions.KEEP_ALIVE, sessions.WILL_DELAY = 1, 1
+def connect(number):
+    for _ in range(5):
+        with suppress(OutcomeUnknownError):
+            return sessions.connect(center, f"client-{number}", "ann", f"client-{number}")
 with ThreadPoolExecutor(8) as pool:
-    list(pool.map(lambda it: sessions.connect(center, f"client-{it}", "ann", f"client-{it}"), range(1200)))
+    list(pool.map(connect, range(1200)))
 time.sleep(600)
 """
 
 
 class Wills(unittest.TestCase):
+    @slow
+    def test_a_will_that_became_due_in_a_full_store_fires_once_there_is_room(self) -> None:
+        center = Center(self, 1, "--storage-quota-mib=1")
+        (center.directory / "sessions.py").write_text(guide_source())
+        (center.directory / "broker.py").write_text(BROKER)
+        client = center.client()
+        client.put("mqtt/wills/car-7", "lost", due_after=0)
+        client.put("filler", bytes(1_200_000))
+        center.spawn([sys.executable, "broker.py", center.endpoints[0], "fire"], "fire")
+        until("the refusal", lambda: "space exceeded" in (center.directory / "fire.err").read_text())
+        client.delete("filler")
+        until("the will", lambda: client.count("mqtt/outbox/"))
+
     @slow
     def test_each_will_fires_once_through_kills_and_none_of_a_client_that_came_back(self) -> None:
         center = Center(self, 3, "--storage-deadline-grace-ms=2000")
@@ -131,6 +166,10 @@ class Wills(unittest.TestCase):
 
         def start(role: str) -> Any:
             return center.spawn([sys.executable, "broker.py", ",".join(center.endpoints), role], role)
+
+        def come_back(number: int) -> Any:
+            with suppress(OutcomeUnknownError):
+                return sessions["connect"](client, f"client-{number}", "ann", "back")
 
         def kill_leader() -> None:
             center.kill(leader := center.leader())
@@ -147,7 +186,7 @@ class Wills(unittest.TestCase):
         kill_leader()
         until("a due will", lambda: client.count("mqtt/wills/", label="due=true"))
         with ThreadPoolExecutor(8) as pool:
-            list(pool.map(lambda it: sessions["connect"](client, f"client-{it}", "ann", "back"), range(0, 1200, 6)))
+            list(pool.map(lambda it: until("a connection", lambda: come_back(it)), range(0, 1200, 6)))
 
         brokers = [start("fire"), start("fire")]
         for fired in 1, 300:
