@@ -105,7 +105,7 @@ class Keys(unittest.TestCase):
 
     def test_the_guide_ousts_no_newer_connection_after_a_lost_reply(self) -> None:
         client, sessions = self.client, guide()
-        newer = []
+        newer: list[str] = []
 
         def lose_first_reply(*when: Any, **lists: Any) -> Any:
             result = client.txn(*when, **lists)
