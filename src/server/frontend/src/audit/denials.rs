@@ -9,9 +9,17 @@ const BURST: u32 = 200;
 /// The time in which a user earns another line.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// By user. Callers without one share an entry.
+/// Whose allowance a denial uses.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    /// Callers without a user share one.
+    User(Option<String>),
+    /// Failed logins, which programs without a login must not hide.
+    Login,
+}
+
 #[derive(Default)]
-pub(super) struct Denials(BTreeMap<Option<String>, Allowance>);
+pub(super) struct Denials(BTreeMap<Source, Allowance>);
 
 struct Allowance {
     /// When the user has its whole burst again.
@@ -20,9 +28,9 @@ struct Allowance {
 }
 
 impl Denials {
-    /// Counts a denial. If it gets a line, returns how many of the user's were left out before it.
-    pub(super) fn admit(&mut self, user: Option<String>, now: Instant) -> Option<u64> {
-        let allowance = self.0.entry(user).or_insert(Allowance {
+    /// Counts a denial. If it gets a line, returns how many of its source's were left out before it.
+    pub(super) fn admit(&mut self, source: Source, now: Instant) -> Option<u64> {
+        let allowance = self.0.entry(source).or_insert(Allowance {
             restored: now,
             omitted: 0,
         });
@@ -43,10 +51,12 @@ mod tests {
     #[test]
     fn flood_of_one_user_hides_no_other() {
         let (mut denials, start) = (Denials::default(), Instant::now());
-        let logged = (0..BURST + 7).filter_map(|_| denials.admit(None, start));
+        let logged = (0..BURST + 7).filter_map(|_| denials.admit(Source::User(None), start));
         assert_eq!(logged.count(), BURST as usize);
-        assert_eq!(denials.admit(Some("ann".to_owned()), start), Some(0));
-        assert_eq!(denials.admit(None, start + INTERVAL), Some(7));
-        assert_eq!(denials.admit(None, start + INTERVAL), None);
+        for other in [Source::User(Some("ann".to_owned())), Source::Login] {
+            assert_eq!(denials.admit(other, start), Some(0));
+        }
+        assert_eq!(denials.admit(Source::User(None), start + INTERVAL), Some(7));
+        assert_eq!(denials.admit(Source::User(None), start + INTERVAL), None);
     }
 }

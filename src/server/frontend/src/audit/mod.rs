@@ -6,7 +6,7 @@ pub mod wording;
 
 use crate::error::{Outcome, ServiceError};
 use crate::raft::Caller;
-use denials::Denials;
+use denials::{Denials, Source};
 use parking_lot::Mutex;
 pub use protocol::metadata::AUDIT_METADATA;
 use serde::{Deserialize, Serialize};
@@ -64,7 +64,16 @@ pub fn is_denial(failure: &ServiceError) -> bool {
 
 /// Audits a denied change, unless its user has had too many.
 pub(crate) fn audit_denial(what: &impl Display, reason: &impl Display) {
-    let Some(omitted) = DENIALS.lock().admit(Caller::user(), Instant::now()) else {
+    write_denial(Source::User(Caller::user()), what, reason);
+}
+
+/// Audits a wrong user or password, unless there have been too many.
+pub(crate) fn audit_failed_login(what: &impl Display, reason: &impl Display) {
+    write_denial(Source::Login, what, reason);
+}
+
+fn write_denial(source: Source, what: &impl Display, reason: &impl Display) {
+    let Some(omitted) = DENIALS.lock().admit(source, Instant::now()) else {
         return;
     };
     let (who, what, reason) = (Caller::described(), sanitize(what), reason_of(reason));

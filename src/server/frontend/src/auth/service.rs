@@ -4,7 +4,7 @@ use super::jwt::Jwt;
 use super::lockout;
 use super::password::Passwords;
 use super::password::{Password, PasswordsError};
-use crate::audit::{audit_change, audit_denial, audit_result};
+use crate::audit::{Failure, audit_change, audit_failed_login, audit_result};
 use crate::error::ServiceError;
 use crate::members::Admin;
 use crate::raft::Raft;
@@ -52,7 +52,7 @@ impl AuthService {
         if name.len() > NAME_BYTES_MAX {
             // No user has such a name, and it is too long for the audit log.
             let refusal = Rejection::AuthenticationFailed;
-            audit_denial(&"log in by a name that is too long", &refusal);
+            audit_failed_login(&"log in by a name that is too long", &refusal);
             return Err(refusal.into());
         }
         let what = format!("log in as {name:?}");
@@ -60,7 +60,10 @@ impl AuthService {
             .within(&self.raft.abort, self.verify_password(name, password))
             .await
             .map_err(crate::raft::not_applied)?;
-        audit_result(&what, author.as_ref());
+        match author.as_ref() {
+            Err(refusal) if refusal.is_denial() => audit_failed_login(&what, refusal),
+            other => audit_result(&what, other),
+        }
         let author = author?;
         if let Some(jwt) = &self.jwt {
             return jwt.sign(&author).ok_or(ServiceError::NoSigningKey);
