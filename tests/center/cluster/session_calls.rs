@@ -92,7 +92,7 @@ impl Sessions {
 }
 
 /// The expiries that a write allows. Each deletes only that value, and may take effect after its lifetime or never.
-/// They may begin after half of it, because log time slews and differs a little between leaders.
+/// An expiry may begin after half of the lifetime, because log time slews and differs between leaders.
 pub fn expiries(write: &Operation) -> Vec<Operation> {
     let written = match &write.call {
         Call::Read { .. } => Vec::new(),
@@ -127,7 +127,7 @@ fn deadline_of(value: &str) -> pb::put_request::Deadline {
     }
 }
 
-/// Several items, which no read of one key may return, give a value that nobody has written.
+/// Several items, which no read of one key may return, give a value that no client has written.
 fn value_of(items: &[pb::Item]) -> Option<String> {
     let values = Vec::from_iter(
         items
