@@ -114,6 +114,24 @@ mod slow {
     }
 
     #[test]
+    fn broker_serves_until_a_silent_one_is_heard() -> Result<()> {
+        /// In this time, brokers that share a shard exchange their first beats.
+        const FIRST_BEATS: Duration = Duration::from_millis(600);
+        let (mut fleet, _client, _data) = start(LONG_LIMIT)?;
+        wait::outlast("the first beats", FIRST_BEATS);
+        // The center goes on hearing broker 3, and no write takes it out of the ISRs.
+        for other in [1, 2] {
+            fleet.network.hold(3, other);
+            fleet.network.hold(other, 3);
+        }
+        fleet.has_printed(2, "broker 3 is silent")?;
+        terminate(&fleet, 2)?;
+        await_waiting(&fleet, 2, "(broker 3 is silent)")?;
+        fleet.network.heal();
+        await_stop(&mut fleet, 2).map(drop)
+    }
+
+    #[test]
     fn brokers_do_not_wait_when_all_are_stopped() -> Result<()> {
         let (mut fleet, _client, _data) = start(LONG_LIMIT)?;
         fleet.stop(1)?;

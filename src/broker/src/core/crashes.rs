@@ -1,5 +1,7 @@
 //! The driver's calls about peers that seem to have crashed, or are silent.
 
+use std::collections::BTreeSet;
+
 use placement_client::broker::CrashedPeer;
 use placement_client::cluster::IsrMember;
 
@@ -39,6 +41,13 @@ impl Core {
         let members = self.context.crashes.crashed_members();
         let live = members.filter(|peer| self.context.peer(peer.node).is_live_in(peer.epoch));
         live.collect()
+    }
+
+    /// The peers whose beats are missing, and the followers whose link is broken.
+    pub(crate) fn unheard_peers(&self) -> BTreeSet<u32> {
+        let context = &self.context;
+        let unheard = context.silences.unheard();
+        unheard.chain(context.contacts.lost()).collect()
     }
 
     /// Has this broker send beats, and act on the neighbors whose beats fail for `limit_ms`. Call it before the first

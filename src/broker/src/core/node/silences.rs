@@ -241,6 +241,12 @@ impl Silences {
         neighbor.map_or(Presence::Heard, |neighbor| neighbor.presence)
     }
 
+    /// The neighbors that are silent, or overdue. A broker that hears no neighbor takes none for more than overdue.
+    pub(crate) fn unheard(&self) -> impl Iterator<Item = u32> {
+        let nodes = self.neighbors.keys().copied();
+        nodes.filter(|node| self.presence(*node) != Presence::Heard)
+    }
+
     pub(crate) fn silent(&self) -> impl Iterator<Item = IsrMember> {
         let neighbors = self.neighbors.iter();
         let silent = neighbors.filter(|(_, neighbor)| neighbor.presence == Presence::Silent);
@@ -296,6 +302,7 @@ mod tests {
         let mut silences = watching();
         assert!(run(&mut silences, 1_200, &[2]).is_empty());
         assert_eq!(silences.presence(1), Presence::Overdue);
+        assert_eq!(Vec::from_iter(silences.unheard()), [1]);
         assert_eq!(run(&mut silences, 100, &[2]), [1]);
         assert!(silences.is_deaf_to(1) && !silences.is_deaf_to(2) && !silences.is_deaf_to(3));
     }

@@ -1,5 +1,6 @@
 //! What a broker knows of its own standing in the cluster, and of the other brokers.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use placement_client::cluster::{IsrMember, Layout, Node, NodeState};
@@ -173,6 +174,13 @@ impl Broker {
             .request(|state| state.core.failing_machines());
         let failing = self.0.requests.within(HINT_TIME, asking).await;
         failing.and_then(Result::ok).unwrap_or_default()
+    }
+
+    /// The brokers that this one should hear, and does not; none while its log blocks.
+    pub(crate) async fn unheard_brokers(&self) -> BTreeSet<u32> {
+        let asking = self.0.control.request(|state| state.core.unheard_peers());
+        let unheard = self.0.requests.within(HINT_TIME, asking).await;
+        unheard.and_then(Result::ok).unwrap_or_default()
     }
 
     fn may_be_fenced(&self) -> bool {

@@ -39,6 +39,8 @@ pub(super) struct Facts<'a> {
     pub(super) center: &'a Center,
     /// The brokers whose process seems to have ended, although the center may still list them as live.
     pub(super) crashed: &'a [IsrMember],
+    /// The brokers that this one does not hear, although they may still be listed as in sync.
+    pub(super) unheard: &'a BTreeSet<u32>,
     /// The ids of the groups that have a state machine.
     pub(super) machine_groups: &'a BTreeSet<u32>,
     /// The shards whose state machine is failing on this broker, by group and number.
@@ -68,6 +70,7 @@ pub(super) struct Blockers {
 enum Cause {
     Down(u32),
     Stopping(u32),
+    Silent(u32),
     OutOfSync(u32),
     Rebuilding(u32),
     CenterAway,
@@ -178,6 +181,9 @@ impl Waiter {
             Some(broker) if is_up(broker, facts) && (broker.stopping || goes_first) => {
                 Some(Cause::Stopping(node))
             }
+            Some(broker) if is_up(broker, facts) && facts.unheard.contains(&node) => {
+                Some(Cause::Silent(node))
+            }
             Some(broker) if is_up(broker, facts) => {
                 (!shard.isr.contains(&node)).then_some(Cause::OutOfSync(node))
             }
@@ -221,6 +227,7 @@ impl fmt::Display for Cause {
         match self {
             Cause::Down(node) => write!(formatter, "broker {node} is down"),
             Cause::Stopping(node) => write!(formatter, "broker {node} is stopping"),
+            Cause::Silent(node) => write!(formatter, "broker {node} is silent"),
             Cause::OutOfSync(node) => write!(formatter, "broker {node} is not in sync"),
             Cause::Rebuilding(node) => write!(
                 formatter,

@@ -82,6 +82,7 @@ impl SafeStop {
         loop {
             let center = announcer.contact().await;
             let crashed = broker.crashed_brokers().await;
+            let unheard = broker.unheard_brokers().await;
             let failing = BTreeSet::from_iter(
                 broker
                     .failing_machines()
@@ -94,6 +95,7 @@ impl SafeStop {
                 layout: &broker.0.view.layout(),
                 center: &center,
                 crashed: &crashed,
+                unheard: &unheard,
                 machine_groups: &machine_groups,
                 failing: &failing,
             });

@@ -15,6 +15,7 @@ struct Scene {
     layout: Layout,
     center: Center,
     crashed: Vec<IsrMember>,
+    unheard: BTreeSet<u32>,
     machine_groups: BTreeSet<u32>,
     failing: BTreeSet<(u32, u32)>,
 }
@@ -52,6 +53,7 @@ impl Scene {
             layout,
             center: Center::Reachable(Announcements::default()),
             crashed: Vec::new(),
+            unheard: BTreeSet::new(),
             machine_groups: BTreeSet::new(),
             failing: BTreeSet::new(),
         }
@@ -84,6 +86,7 @@ impl Scene {
             layout: &self.layout,
             center: &self.center,
             crashed: &self.crashed,
+            unheard: &self.unheard,
             machine_groups: &self.machine_groups,
             failing: &self.failing,
         };
@@ -119,6 +122,26 @@ fn crash_counts_before_the_center_knows_of_it() {
     scene.crashed.push(IsrMember { node, epoch });
     assert_eq!(scene.need(), "orders/0 (broker 2 is down)");
     scene.broker(2).epoch += 1;
+    assert_eq!(scene.need(), "Spare");
+}
+
+#[test]
+fn silent_broker_is_awaited_although_it_is_listed_as_in_sync() {
+    let mut scene = Scene::new(3, 2);
+    let mut waiter = Waiter::new(1, &scene.layout);
+    scene.unheard.insert(3);
+    assert_eq!(scene.check(&mut waiter), "orders/0 (broker 3 is silent)");
+    // The silent broker may be back in a moment, so two stops are not those of the whole cluster.
+    scene.announced().stopping = [(1, 20), (2, 21)].into();
+    assert_eq!(scene.check(&mut waiter), "orders/0 (broker 3 is silent)");
+    scene.unheard.clear();
+    assert_eq!(scene.check(&mut waiter), "Spare");
+}
+
+#[test]
+fn silent_broker_holds_nothing_up_while_enough_others_stay() {
+    let mut scene = Scene::new(4, 2);
+    scene.unheard.insert(3);
     assert_eq!(scene.need(), "Spare");
 }
 
