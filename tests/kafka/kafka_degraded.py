@@ -19,7 +19,7 @@ from rig import DEADLINE_S, NODES, until
 
 TOPIC = "news"
 OFFSETS = "__consumer_offsets"
-LATEST = -1
+LATEST, EARLIEST = -1, -2
 
 
 @dataclass
@@ -115,22 +115,33 @@ def down_followers_hold_a_write_only_for_its_timeout(directory: Path) -> None:
     until("the refusal", lambda: producer.produce(TOPIC, batch(), timeout_ms=100)[0] == KafkaError.NOT_ENOUGH_REPLICAS)
 
 
-def down_majority_leaves_the_offsets_unavailable(directory: Path) -> None:
+def down_majority_leaves_only_the_earliest_offset(directory: Path) -> None:
     """The last broker becomes the leader, but cannot learn what is committed."""
 
-    def error(version: int) -> int:
+    def look_up(timestamp: int, version: int = 5) -> tuple[int, int]:
         head, epoch = (struct.pack(">ib", -1, 0), struct.pack(">i", -1)) if version == 5 else (bytes(4), b"")
-        body = head + of_partition(TOPIC, 0, epoch + struct.pack(">q", LATEST))
+        body = head + of_partition(TOPIC, 0, epoch + struct.pack(">q", timestamp))
         response = Connection(1).call(wire.LIST_OFFSETS, version, body)
         response.take("i" if version == 5 else "0s")
-        return int(response.first_partition().take("h"))
+        code, _time, offset = response.first_partition().take("hqq")
+        return code, offset
+
+    def error(version: int) -> int:
+        return look_up(LATEST, version)[0]
 
     fleet = led_by(2, directory)
-    assert error(5) == KafkaError.NOT_LEADER_FOR_PARTITION
+    leader = Connection(2)
+    deletion = of_partition(TOPIC, 0, struct.pack(">q", 1)) + struct.pack(">i", 10_000)
+    assert leader.call(wire.DELETE_RECORDS, 0, deletion).rest[-2:] == bytes(2)
+    assert look_up(EARLIEST)[0] == error(5) == KafkaError.NOT_LEADER_FOR_PARTITION
+    assert leader.produce(TOPIC, batch())[0] == 0
     kill_and_fence(fleet, 2, 3)
     until("the election", lambda: metadata(1).leaders == [1])
     time.sleep(0.5)
     assert (error(5), error(1)) == (KafkaError.OFFSET_NOT_AVAILABLE, KafkaError.LEADER_NOT_AVAILABLE)
+    assert look_up(EARLIEST) == (0, 1)
+    code, batches = Connection(1).fetch(TOPIC, 1)
+    assert code == 0 and batches
     fleet.start(2)
     until("the offsets", lambda: error(5) == 0)
 
@@ -208,7 +219,7 @@ TESTS = (
     down_broker_with_the_only_replica_is_not_the_controller,
     down_leader_hands_over_without_a_leaderless_moment,
     down_followers_hold_a_write_only_for_its_timeout,
-    down_majority_leaves_the_offsets_unavailable,
+    down_majority_leaves_only_the_earliest_offset,
     down_majority_makes_new_partitions_wait,
     down_coordinators_do_not_fail_the_list_of_groups,
     coordinator_election_has_the_list_of_groups_repeated,

@@ -70,9 +70,19 @@ async fn look_up(
     shard: ShardId,
     timestamp: i64,
 ) -> Result<Found, ResponseError> {
+    let scale = if topic == OFFSETS_TOPIC {
+        feed::SLOT
+    } else {
+        1
+    };
+    if timestamp == EARLIEST {
+        let earliest = broker.earliest_offset(shard).await;
+        return Ok(Found::at(
+            (earliest.map_err(partition_error)? * scale) as i64,
+        ));
+    }
     let committed = broker.committed(shard).await.map_err(partition_error)?;
     let mut offset = match timestamp {
-        EARLIEST => committed.start,
         LATEST => committed.end,
         _ => broker
             .offset_at(shard, timestamp as u64)
@@ -82,11 +92,8 @@ async fn look_up(
     if timestamp >= 0 && offset >= committed.end {
         return Ok(Found::at(-1));
     }
-    if topic == OFFSETS_TOPIC {
-        return Ok(Found::at((offset * feed::SLOT) as i64));
-    }
-    if timestamp < 0 {
-        return Ok(Found::at(offset as i64));
+    if timestamp == LATEST || topic == OFFSETS_TOPIC {
+        return Ok(Found::at((offset * scale) as i64));
     }
     // The records with that time may be the deleted part of the first batch, and then the later batches are searched.
     offset = offset.max(committed.start);

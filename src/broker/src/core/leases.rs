@@ -8,7 +8,7 @@ use super::event::Batch;
 use super::key::key;
 use super::node::authority::Authority;
 use super::node::lease::Lease;
-use super::requests::leading;
+use super::requests::{leading, serving};
 use crate::{Error, ShardId};
 use mutants::mutant;
 
@@ -30,6 +30,15 @@ pub(crate) trait Observation {
 impl Observation for u64 {}
 
 impl Observation for Range<u64> {}
+
+/// The offset at which a reader of all records begins.
+pub(crate) struct EarliestOffset(pub(crate) u64);
+
+impl Observation for EarliestOffset {
+    fn shows_end(&self) -> bool {
+        false
+    }
+}
 
 impl Observation for Batch {
     fn shows_end(&self) -> bool {
@@ -107,6 +116,17 @@ impl Core {
             ticket: held.is_ok().then_some(ticket),
             result: held.and(result),
         }
+    }
+
+    /// Where the records of a shard begin. Each replica that can be elected has the floor of every completed deletion,
+    /// so a new leader knows that before it knows what is committed.
+    pub(crate) fn earliest_offset(
+        &mut self,
+        id: ShardId,
+        authority: Authority,
+    ) -> Result<EarliestOffset, Error> {
+        let log = serving(&mut self.replicas, &mut self.context, id, authority)?.log;
+        Ok(EarliestOffset(log.start().max(log.floor())))
     }
 
     /// Whether a read at `offset` would return neither records nor an error, and more records may follow.

@@ -72,6 +72,24 @@ impl Broker {
         })
     }
 
+    /// The offset at which a reader of all records begins: the start of [`Broker::committed`]. Only the leader answers.
+    /// Cancel-safe.
+    ///
+    /// Like a read that returns records, the call also succeeds while a new leader has yet to learn what is committed,
+    /// and under a lease it waits for no other replica.
+    ///
+    /// # Errors
+    /// The others of [`Broker::committed`].
+    pub async fn earliest_offset(&self, shard: ShardId) -> Result<u64, Error> {
+        let answer = self.0.requests.reads.request(move |state| {
+            state.answer(shard, |core, authority| {
+                core.earliest_offset(shard, authority)
+            })
+        });
+        let earliest = answer.await?.confirmed().await;
+        Ok(self.with_leader(shard, earliest).await?.0)
+    }
+
     /// The first offset of a shard's replica on this broker, as of the last second or the last
     /// [deletion](Broker::delete_before); 0 without a replica. Unlike [`Broker::committed`], this asks no other broker.
     pub fn first_offset(&self, shard: ShardId) -> u64 {
