@@ -98,6 +98,8 @@ pub(crate) enum Unknown {
     LogDiscarded,
     #[error("the leader has changed, and this replica is failing")]
     DeposedAndFailing,
+    #[error("the leader has changed, and this replica does not hear its successor")]
+    DeposedAndCutOff,
     #[error("the replica has left this broker")]
     Unassigned,
     #[error("the command is committed, but the state machine has not returned its result")]

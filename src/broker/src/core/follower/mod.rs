@@ -28,6 +28,8 @@ const COMMIT_WAIT_MS: u64 = 2_000;
 /// The state of a replica that follows. It begins anew with each leader epoch.
 #[derive(Default)]
 pub(crate) struct Follower {
+    /// When the replica began to follow; `None` once the leader has sent an update.
+    unanswered_since_ms: Option<u64>,
     /// The leader has sent records or a probe since the last handshake began, so it has checked this log.
     is_matched: bool,
     /// When the last handshake began.
@@ -64,6 +66,20 @@ pub(crate) struct Following<'a> {
 }
 
 impl Follower {
+    /// The follower of an epoch that it enters at `now_ms`.
+    pub(crate) fn new(now_ms: u64) -> Follower {
+        Follower {
+            unanswered_since_ms: Some(now_ms),
+            ..Follower::default()
+        }
+    }
+
+    /// For how long the replica has waited for the leader's first update; 0 once it has that.
+    pub(crate) fn unanswered_ms(&self, now_ms: u64) -> u64 {
+        self.unanswered_since_ms
+            .map_or(0, |since_ms| now_ms.saturating_sub(since_ms))
+    }
+
     /// Whether the leader is known to have records that this log lacks.
     pub(crate) fn is_behind(&self, log: &ReplicaLog) -> bool {
         self.leader_end > log.end()

@@ -17,6 +17,7 @@ impl Following<'_> {
             return;
         }
         self.follower.updated_ms = self.context.now_ms;
+        self.follower.unanswered_since_ms = None;
         if update.round > self.follower.round {
             self.follower.round = update.round;
             self.send_position();

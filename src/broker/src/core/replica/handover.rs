@@ -12,12 +12,15 @@ use crate::cause::Unknown;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::key::key;
+use crate::core::node::lease::Lease;
+use crate::core::node::silences::Presence;
 use crate::core::shard::assignment::Handover;
 
 /// A handover ends when an append has waited this long. A fault holds that append up, and must not keep the shard from
 /// its next leader.
 const HANDOVER_MS: u64 = 10_000;
-/// A handover also ends when an in-sync follower has sent nothing for this long.
+/// A handover also ends when an in-sync follower has sent nothing for this long. A deposed leader waits as long for
+/// its successor's first update.
 const UNRESPONSIVE_MS: u64 = 3_000;
 /// Within this many leader epochs, no other broker can have led unless this one was fenced, and so has left the ISR.
 const EPOCHS_MAX: u64 = 2;
@@ -91,6 +94,30 @@ impl Replica {
                     && !context.silences.presence(shard.leader).is_lost()
             }
             Role::Unassigned | Role::Idle => false,
+        }
+    }
+
+    /// Whether this replica knows that it does not lead, and cannot learn from the next leader what has become of its
+    /// last appends.
+    pub(super) fn is_cut_off_from_successor(&self, context: &Context) -> bool {
+        let (shard, me) = (&self.assignment.shard, context.me.node);
+        // A broker that hears no neighbor takes none for more than overdue.
+        let is_unheard = |node: u32| context.presence(node) != Presence::Heard;
+        match &self.role {
+            Role::Follower(follower) => {
+                is_unheard(shard.leader)
+                    || follower.unanswered_ms(context.now_ms) >= UNRESPONSIVE_MS
+            }
+            Role::Idle => {
+                let mut others = shard.replicas.iter().copied().filter(|node| *node != me);
+                shard.replicas.len() > 1 && others.all(is_unheard)
+            }
+            // Only a peer has said so, and without the center no layout makes this replica a follower.
+            Role::Leader(leader) => {
+                !matches!(context.leases.own, Lease::Held | Lease::Unreported)
+                    && leader.successor().is_some_and(|node| node != me)
+            }
+            Role::Unassigned => false,
         }
     }
 

@@ -59,6 +59,9 @@ impl Replica {
         if self.leader().is_none() && self.log.is_failing() {
             self.pending.abandon(0, Unknown::DeposedAndFailing, context);
         }
+        if !self.pending.is_empty() && self.is_cut_off_from_successor(context) {
+            self.pending.abandon(0, Unknown::DeposedAndCutOff, context);
+        }
         self.pending.time_out(context);
         match self.leading(context) {
             Some(mut leading) => leading.update_charges(),

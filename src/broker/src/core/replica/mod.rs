@@ -264,7 +264,7 @@ impl Replica {
             self.role = Role::Idle;
             "waits for a leader".to_owned()
         } else {
-            self.role = Role::Follower(Follower::default());
+            self.role = Role::Follower(Follower::new(context.now_ms));
             format!("follows broker {leader}")
         };
         let text = format!("{activity}, in leader epoch {leader_epoch}");

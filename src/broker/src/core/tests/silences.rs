@@ -346,3 +346,61 @@ const SCENES: [fn(&mut World) -> Checked; 10] = [
     World::miss_transfer,
     World::drain_while_cut_off,
 ];
+
+/// A calm and busy cluster whose brokers may fail over fast, and the ISR of shard 0 with its leader first.
+fn calm_world(fails_over_fast: bool) -> (World, Vec<u32>) {
+    let mut world = World::new(0);
+    if fails_over_fast {
+        world.silences.watchers = Vec::from_iter(1..=BROKERS);
+        (world.outages.is_active, world.outages.serves_on) = (true, true);
+        (world.crashes.is_active, world.crashes.always_confirms) = (true, true);
+    }
+    world.begin(2, None).unwrap();
+    world.pressure.lag_ms = Some(LAG_MS);
+    world.settle().unwrap();
+    world.load = 5 * LOAD;
+    let isr = world.leader_and_followers();
+    (world, isr)
+}
+
+/// Whether appends to shard 0 wait on a broker.
+fn holds_appends(world: &World, node: u32) -> bool {
+    let process = world.machines[&node].process.as_ref().unwrap();
+    !process.core.replicas[&(GROUP.0, 0)].pending.is_empty()
+}
+
+#[test]
+fn leader_that_is_cut_off_answers_its_appends_once_it_is_replaced() {
+    let (mut world, isr) = calm_world(true);
+    world.separate(isr[0], (1..=BROKERS).filter(|other| *other != isr[0]));
+    world.run(LIMIT_MS).unwrap();
+    assert!(holds_appends(&world, isr[0]));
+    world.run(CUT_MS).unwrap();
+    assert_ne!(world.leader_and_followers()[0], isr[0]);
+    assert!(!holds_appends(&world, isr[0]));
+}
+
+#[test]
+fn deposed_leader_without_beats_waits_only_briefly_for_its_successor() {
+    let (mut world, isr) = calm_world(false);
+    world.separate(isr[0], isr[1..].iter().copied());
+    world.run(LIMIT_MS).unwrap();
+    assert!(holds_appends(&world, isr[0]));
+    world.transfer(0, isr[1]);
+    // The appends would time out five seconds after the lag limit.
+    world.run(LAG_MS - 2 * LIMIT_MS).unwrap();
+    assert!(!holds_appends(&world, isr[0]));
+}
+
+#[test]
+fn leader_without_the_center_answers_its_appends_once_a_peer_names_a_successor() {
+    let (mut world, isr) = calm_world(true);
+    world.separate(isr[0], (CENTER..=BROKERS).filter(|other| *other != isr[0]));
+    world.run(FENCE_MS).unwrap();
+    assert!(holds_appends(&world, isr[0]));
+    world
+        .cuts
+        .retain(|(from, to), _| [*from, *to].contains(&CENTER));
+    world.run(2 * LIMIT_MS).unwrap();
+    assert!(!holds_appends(&world, isr[0]));
+}
