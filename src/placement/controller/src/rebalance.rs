@@ -5,9 +5,9 @@ use super::health::BrokerState;
 use super::restart::Restart;
 use super::term::TermMemory;
 use super::{Core, Host};
-use placement_model::entity::{BrokerId, BrokerKey, ClusterId, GroupMode, Move, Resource, ShardId};
+use placement_model::entity::{BrokerId, BrokerKey, ClusterId, Move, Resource, ShardId};
 use placement_model::{Command, MOVES_MAX, NewPlan, State};
-use scheduler::{OWNERS_WAIT_MAX, Obstacle, Targets};
+use scheduler::{OWNERS_WAIT_MAX, Obstacle, PlannerInput, Targets};
 use std::collections::BTreeSet;
 
 /// The most attempts at a plan by counts. Each attempt gives fewer replicas to the brokers that had no room for their
@@ -65,17 +65,17 @@ impl<H: Host> Core<H> {
                     })
                     .is_some_and(|broker| !broker.is_ephemeral)
             });
-            // Replicas wait for an unstable broker that stores data. Jobs have nothing to copy, so they need not.
-            let only = has_unstable_replicas.then_some(GroupMode::Assignment);
             let mut fingerprint =
                 scheduler::stable_fingerprint(state, cluster, &load, &left_out, now)?;
             fingerprint.omitted = chronic_jobs.len();
             let has_changed = known.as_ref() != Some(&fingerprint);
             has_changed.then(|| {
-                (
-                    fingerprint,
-                    scheduler::planner_inputs_of(state, cluster, only, now),
-                )
+                let mut inputs = scheduler::planner_inputs(state, cluster, now);
+                // Replicas wait for an unstable broker that stores data. Leaders and jobs have nothing to copy.
+                if has_unstable_replicas {
+                    inputs.iter_mut().for_each(PlannerInput::keep_replicas);
+                }
+                (fingerprint, inputs)
             })
         })?;
         let mut churn = memory

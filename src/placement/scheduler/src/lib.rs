@@ -58,8 +58,8 @@ pub use revert::revert;
 pub use setting_checks::{check_setting, check_setting_names};
 pub use simulate::Simulator;
 pub use stability::{
-    LoadFingerprint, OWNERS_WAIT_MAX, planner_inputs, planner_inputs_of,
-    planner_inputs_with_options, stable_fingerprint, unstable_brokers,
+    LoadFingerprint, OWNERS_WAIT_MAX, planner_inputs, planner_inputs_with_options,
+    stable_fingerprint, unstable_brokers,
 };
 pub use strays::{StrayAction, classify_stray};
 pub use targets::{NoTarget, Obstacle, Targets, Urgency};

@@ -200,6 +200,15 @@ impl PlannerInput {
         }
     }
 
+    /// Leaves the replicas of replicated groups where they are, so that only their leaders are balanced.
+    pub fn keep_replicas(&mut self) {
+        if self.mode == GroupMode::Replicated {
+            for row in &mut self.problem.nodes {
+                row.accepts = false;
+            }
+        }
+    }
+
     fn add(&mut self, state: &State, group: &Group, is_planned: bool) {
         let number = self.problem.groups.len() as u32;
         self.problem.groups.push(planner::GroupInput {

@@ -1,6 +1,6 @@
 //! Decides when a cluster may be rebalanced automatically: only while no replica is moving, no broker is expected back,
 //! and the brokers have been stable for a while. Brokers added in quick succession are thus planned for together, and a
-//! restarting broker keeps its replicas. Owners move without a copy, so they wait for that only for a limited time.
+//! restarting broker keeps its replicas. Leaders and owners move without a copy, so they wait only for a limited time.
 
 use crate::checkers::{Observations, moves};
 use crate::load::Figures;
@@ -12,7 +12,7 @@ use placement_model::{BrokerCounts, BrokerEntry, NewPlan, State};
 use planner::{self, Motive};
 use std::collections::BTreeSet;
 
-/// How long unstable brokers can delay the balancing of assignment groups among the others.
+/// How long unstable brokers can delay the balancing of leaders and owners among the others.
 pub const OWNERS_WAIT_MAX: Millis = 2 * STABLE_PERIOD;
 
 /// The layout and loads of a cluster. While they are unchanged, planning again gives the same result.
@@ -86,20 +86,8 @@ pub(crate) fn classes(state: &State, id: ClusterId) -> BTreeSet<(&GroupOptions, 
 
 /// The planner's inputs for a cluster, one for each class of its groups.
 pub fn planner_inputs(state: &State, id: ClusterId, now: Millis) -> Vec<PlannerInput> {
-    planner_inputs_of(state, id, None, now)
-}
-
-/// The planner's inputs for `only` the groups of one mode.
-pub fn planner_inputs_of(
-    state: &State,
-    id: ClusterId,
-    only: Option<GroupMode>,
-    now: Millis,
-) -> Vec<PlannerInput> {
-    let inputs = classes(state, id)
+    classes(state, id)
         .into_iter()
-        .filter(|(options, _)| only.is_none_or(|mode| options.mode == mode));
-    inputs
         .filter_map(|(options, domain)| PlannerInput::with_options(state, id, domain, options, now))
         .collect()
 }

@@ -1,6 +1,7 @@
 //! Load together with failures, missing reports and stuck brokers. Unless a test says otherwise, there are six brokers
 //! in three racks, and three replicas.
 
+mod absent;
 mod by_load;
 mod churn;
 mod failing;
