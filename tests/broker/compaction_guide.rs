@@ -29,8 +29,15 @@ impl Compactor for KeyValues {
 pub async fn load(anywhere: &Anywhere, shard: ShardId) -> Result<BTreeMap<Bytes, Bytes>, Error> {
     let mut state = BTreeMap::new();
     let mut rest = anywhere.committed(shard).await?;
+    let mut clean_end = u64::MAX;
     while !rest.is_empty() {
         let read = anywhere.read_batches(shard, rest.start, 1 << 20).await?;
+        // This reader has taken longer than the tombstones' lifetime, so it starts over.
+        if read.may_lack_tombstones(rest.start, clean_end) {
+            (state, rest, clean_end) = (BTreeMap::new(), read.committed, u64::MAX);
+            continue;
+        }
+        clean_end = clean_end.min(read.clean_end);
         for batch in read.records {
             // The first batch may begin earlier, and a gap has no entries.
             for (_, record) in batch.entries().filter(|(offset, _)| *offset >= rest.start) {

@@ -43,4 +43,20 @@ pub struct Batch<R = Record> {
     pub committed: Range<u64>,
     /// The shard is sealed, and no record follows these.
     pub is_last: bool,
+    /// In a compacted shard: no record below this offset is the last of its key and has replaced one of these. A reader
+    /// keeps the lowest value of its reads, for [`Batch::may_lack_tombstones`].
+    pub clean_end: u64,
+    /// In a compacted shard: the tombstones below this offset have outlived their lifetime, and may be gone.
+    pub expired_end: u64,
+}
+
+impl<R> Batch<R> {
+    /// Whether the tombstone of a value that the reader has from an earlier read may be gone. The reader then has to
+    /// discard its state, and read from the start.
+    ///
+    /// `offset` is that of this read. `clean_end` is the lowest [`Batch::clean_end`] of the earlier reads: `u64::MAX`
+    /// before the first, and 0 if the reader has kept only its offset.
+    pub fn may_lack_tombstones(&self, offset: u64, clean_end: u64) -> bool {
+        self.expired_end > offset.max(clean_end)
+    }
 }

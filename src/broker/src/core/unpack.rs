@@ -17,6 +17,8 @@ impl Batch {
             records: batches.collect(),
             committed: self.committed,
             is_last: self.is_last,
+            clean_end: self.clean_end,
+            expired_end: self.expired_end,
         }
     }
 
@@ -31,6 +33,8 @@ impl Batch {
             records: batches,
             committed,
             is_last,
+            clean_end,
+            expired_end,
         } = self.into_batches(offset);
         let mut taken_bytes = 0;
         let plain = batches.iter().take_while(|batch| !batch.is_opaque());
@@ -64,6 +68,8 @@ impl Batch {
             is_last: is_last && offset + records.len() as u64 == committed.end,
             records,
             committed,
+            clean_end,
+            expired_end,
         })
     }
 }

@@ -91,6 +91,11 @@ pub(crate) struct Response {
     /// The version of the responding broker's program, if the response is a failure.
     #[prost(uint32, tag = "8")]
     pub(crate) version: u32,
+    /// The fields of a read with these names.
+    #[prost(uint64, tag = "9")]
+    clean_end: u64,
+    #[prost(uint64, tag = "10")]
+    expired_end: u64,
 }
 
 /// An [`Error`] on the wire. One of a later version has its message as its text.
@@ -203,6 +208,8 @@ impl Response {
             end: batch.committed.end,
             records: batch.records.into_iter().map(Entry::from).collect(),
             is_last: batch.is_last,
+            clean_end: batch.clean_end,
+            expired_end: batch.expired_end,
             ..Response::at(batch.committed.start)
         }
     }
@@ -213,6 +220,8 @@ impl Response {
             records: self.records.into_iter().map(Record::from).collect(),
             committed: self.offset..self.end,
             is_last: self.is_last,
+            clean_end: self.clean_end,
+            expired_end: self.expired_end,
         }
     }
 
@@ -317,6 +326,19 @@ mod tests {
             let received = Response::decode(&bytes[..]).unwrap().into_result();
             assert_eq!(received, Err(error));
         }
+    }
+
+    #[test]
+    fn read_arrives_as_it_was_sent() {
+        let read = Batch {
+            records: vec![Record::new(1, 2, "value")],
+            committed: 3..9,
+            is_last: true,
+            clean_end: 7,
+            expired_end: 5,
+        };
+        let bytes = Response::of_read(read.clone()).encode_to_vec();
+        assert_eq!(Response::decode(&bytes[..]).unwrap().into_read(), read);
     }
 
     #[test]

@@ -60,6 +60,11 @@ impl Leading<'_> {
             committed.end
         };
         let epoch = self.assignment.shard.leader_epoch;
+        let marks = self.log.marks();
+        // A background read may have values that a pass has removed since.
+        let (fetched_clean, _) = fetched
+            .as_ref()
+            .map_or(self.log.cleanliness(), |fetched| fetched.cleanliness);
         let records = self
             .log
             .read_fetched(offset..end, bytes, fetched, epoch, self.context)?;
@@ -69,6 +74,8 @@ impl Leading<'_> {
             is_last: self.assignment.sealed_end() == Some(end_of(offset, &records)),
             records,
             committed,
+            clean_end: marks.clean.min(fetched_clean),
+            expired_end: marks.expired,
         })
     }
 

@@ -1,7 +1,8 @@
 //! Compaction beside the operations and faults of any other run. A record's key follows from its value.
 //!
 //! The *truth* is the full history of each shard, taken from the first replica that commits each record. Every replica
-//! that may lead, and every reader that keeps within the tombstones' lifetime, must arrive at its state.
+//! that may lead must arrive at its state. So must every reader, unless it has exceeded the tombstones' lifetime and a
+//! read has told it so.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,6 +23,8 @@ use crate::{Compactor, Error, RecordKey, ShardId, StoredBatch};
 pub(super) const LIFETIME: &str = "3s";
 /// A reader reaches the end within this time. The rest of the lifetime allows for the estimates of the clocks.
 const READER_MS: u64 = 2_500;
+/// A slow reader pauses for up to this time.
+const SLOW_READER_MS: u64 = 10_000;
 const HOT_KEYS: u64 = 4;
 const COLD_KEYS: u64 = 50;
 
@@ -79,6 +82,10 @@ struct Reader {
     /// When the reader began, or last reached the end.
     since_ms: u64,
     resumes_ms: u64,
+    /// The lowest value that a read has returned.
+    clean_end: u64,
+    /// Whether a read since `since_ms` has said that it may lack tombstones.
+    is_warned: bool,
     state: State,
 }
 
@@ -127,6 +134,17 @@ impl World {
             5 => self.play_crashes(),
             6 => self.play_partitions(),
             _ => self.play_silences(),
+        }
+    }
+
+    /// A new value that sets or deletes `key`.
+    pub(super) fn keyed_value(&mut self, key: u8, is_tombstone: bool) -> Bytes {
+        loop {
+            self.serial += 1;
+            let value = format!("{:<32}{}", self.serial, " ".repeat(self.value_bytes));
+            if write_of(value.as_bytes()) == Some(Write { key, is_tombstone }) {
+                return value.into();
+            }
         }
     }
 
@@ -246,11 +264,12 @@ impl World {
         };
         let now = self.now();
         let known = self.compactions.readers.remove(&number);
-        let known = known.filter(|reader| now <= reader.since_ms + READER_MS);
         let mut reader = known.unwrap_or_else(|| Reader {
             offsets: committed.start..committed.start,
             since_ms: now,
             resumes_ms: now,
+            clean_end: u64::MAX,
+            is_warned: false,
             state: State::new(),
         });
         // A reader that has just read the first records pauses for most of the time that it has.
@@ -264,6 +283,8 @@ impl World {
                 Err(Error::OutOfRange(_)) => return Ok(()),
                 Err(_) => break,
             };
+            reader.is_warned |= read.may_lack_tombstones(reader.offsets.end, reader.clean_end);
+            reader.clean_end = reader.clean_end.min(read.clean_end);
             for batch in read.records {
                 for (offset, value) in batch
                     .entries()
@@ -279,8 +300,16 @@ impl World {
                 reader.offsets.end = batch.offsets.end;
             }
             if std::mem::take(&mut pauses) {
-                reader.resumes_ms = now + self.random.below(READER_MS - 200);
+                let limit_ms = if self.random.one_in(8) {
+                    SLOW_READER_MS
+                } else {
+                    READER_MS - 200
+                };
+                reader.resumes_ms = now + self.random.below(limit_ms);
             }
+        }
+        if reader.is_warned && now > reader.since_ms + READER_MS {
+            return Ok(());
         }
         if reader.offsets.end == committed.end {
             let truth = self.compactions.true_state(number, reader.offsets.clone());
@@ -294,7 +323,7 @@ impl World {
             if self.random.one_in(3) {
                 return Ok(());
             }
-            reader.since_ms = now;
+            (reader.since_ms, reader.is_warned) = (now, false);
         }
         self.compactions.readers.insert(number, reader);
         Ok(())

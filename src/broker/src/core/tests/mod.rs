@@ -4,6 +4,7 @@
 
 mod center;
 mod checks;
+mod cleaner;
 mod compaction;
 mod consumers;
 mod copies;

@@ -24,7 +24,7 @@ impl World {
         }
     }
 
-    fn stored(&self, node: u32, number: u32) -> Stored {
+    pub(super) fn stored(&self, node: u32, number: u32) -> Stored {
         let platter = self.machines[&node].disk.0.lock();
         let stored = platter.visible.get(&(GROUP.0, number));
         stored.cloned().unwrap_or_default()

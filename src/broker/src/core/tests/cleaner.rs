@@ -1,0 +1,82 @@
+//! What the cleaner does with chosen writes to shard 0, and when.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::Checked;
+use super::center::{GROUP, shard_id};
+use super::compaction::LIFETIME;
+use super::world::World;
+use crate::core::Core;
+use crate::{Batch, ShardId, StoredBatch};
+
+pub(super) const FIRST: ShardId = ShardId {
+    group: GROUP.0,
+    number: 0,
+};
+
+/// A calm cluster without clients, whose tombstones have this `lifetime`.
+pub(super) fn quiet(lifetime: &str) -> World {
+    let mut world = World::new(0);
+    (world.compactions.is_active, world.load) = (true, 0);
+    world.begin(2, None).unwrap();
+    world.set_compaction(Some(lifetime));
+    world.run(2_000).unwrap();
+    world
+}
+
+pub(super) fn leader(world: &World) -> u32 {
+    let shard = world.center.state().shard(shard_id(0)).unwrap();
+    shard.leader.unwrap().node.0
+}
+
+pub(super) fn core_of(world: &mut World, node: u32) -> &mut Core {
+    &mut world.machine(node).process.as_mut().unwrap().core
+}
+
+/// Appends values, and runs until they are committed.
+fn append(world: &mut World, values: Vec<Bytes>) -> Checked {
+    let node = leader(world);
+    let mut process = world.machine(node).process.take().unwrap();
+    world.append(&mut process, 0, values)?;
+    world.machine(node).process = Some(process);
+    world.run(200)
+}
+
+/// Writes a new value of each key.
+pub(super) fn update(world: &mut World, keys: Range<u8>) -> Checked {
+    let values = keys.map(|key| world.keyed_value(key, false)).collect();
+    append(world, values)
+}
+
+pub(super) fn delete(world: &mut World, key: u8) -> Checked {
+    let tombstone = world.keyed_value(key, true);
+    append(world, vec![tombstone])
+}
+
+fn read(world: &mut World, offset: u64) -> Batch<StoredBatch> {
+    let node = leader(world);
+    let read = core_of(world, node).read_batches(FIRST, offset, 10_000, true);
+    read.unwrap()
+}
+
+#[test]
+fn only_a_reader_that_may_have_missed_a_tombstone_is_told() -> Checked {
+    let mut world = quiet(LIFETIME);
+    update(&mut world, 0..3)?;
+    let clean_end = read(&mut world, 0).clean_end;
+    delete(&mut world, 0)?;
+    update(&mut world, 5..6)?;
+    let quick = read(&mut world, 3);
+    assert!(!quick.records[0].is_gap() && !quick.may_lack_tombstones(3, clean_end));
+
+    world.run(15_000)?;
+    let slow = read(&mut world, 3);
+    assert!(slow.records[0].is_gap() && slow.may_lack_tombstones(3, clean_end));
+    // Neither a reader that is past the tombstone nor one that begins now has missed it.
+    assert!(!read(&mut world, 4).may_lack_tombstones(4, clean_end));
+    let clean_end = read(&mut world, 0).clean_end;
+    assert!(!read(&mut world, 3).may_lack_tombstones(3, clean_end));
+    Ok(())
+}
