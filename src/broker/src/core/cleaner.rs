@@ -33,7 +33,7 @@ pub(crate) struct Cleaning {
     shard: Key,
     pass: Box<Pass>,
     work: Work,
-    /// Whether the cleaner is falling behind, so that it should pause less.
+    /// Whether the cleaner is falling behind or the disk is full, so that it should pause less.
     pub(crate) is_urgent: bool,
 }
 
@@ -193,7 +193,8 @@ impl Cleaner {
                     shard: running.shard,
                     pass,
                     work,
-                    is_urgent: due_ms.is_some_and(|due_ms| context.now_ms >= due_ms + HURRY_MS),
+                    is_urgent: context.disks.is_full
+                        || due_ms.is_some_and(|due_ms| context.now_ms >= due_ms + HURRY_MS),
                 });
             }
             Ok(None) => running.waiting = Some(pass),

@@ -16,6 +16,7 @@ use super::node::clocks::Clocks;
 use super::node::contacts::Contacts;
 use super::node::copy_rate::CopyRate;
 use super::node::crashes::Crashes;
+use super::node::disks::Disks;
 use super::node::lease::Leases;
 use super::node::outbox::Outboxes;
 use super::node::reads::BackgroundReads;
@@ -66,6 +67,7 @@ pub(crate) struct Context {
     pub(crate) contacts: Contacts,
     pub(crate) copy_rate: CopyRate,
     pub(crate) crashes: Crashes,
+    pub(crate) disks: Disks,
     pub(crate) leases: Leases,
     pub(crate) outboxes: Outboxes,
     pub(crate) reads: BackgroundReads,
@@ -164,6 +166,7 @@ impl Context {
             contacts: Contacts::default(),
             copy_rate: CopyRate::default(),
             crashes: Crashes::default(),
+            disks: Disks::default(),
             leases: Leases::default(),
             outboxes: Outboxes::default(),
             reads: BackgroundReads::default(),

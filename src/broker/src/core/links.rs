@@ -52,6 +52,7 @@ impl Core {
             has_lease: context.leases.own == Lease::Held,
             always_confirms: context.leases.options.always_confirms,
             is_deaf: context.silences.is_deaf_to(node),
+            is_disk_full: context.disks.is_full,
             ..Envelope::default()
         };
         let mut bytes = 0;
@@ -128,6 +129,7 @@ impl Core {
             always_confirms,
             is_deaf,
             gap_support: _,
+            is_disk_full,
         } = message.0;
         if to != self.context.me {
             return;
@@ -138,6 +140,7 @@ impl Core {
             .insert(from.node, gap_support == GapSupport::Compacts);
         self.context.crashes.record_message(from, always_confirms);
         self.context.silences.record_message(from, is_deaf);
+        self.context.disks.record_message(from.node, is_disk_full);
         if !positions.is_empty() {
             self.context.contacts.record_message(from.node, wall_ms);
         }

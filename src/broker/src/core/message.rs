@@ -74,6 +74,9 @@ pub(crate) struct Envelope {
     pub(super) is_deaf: bool,
     #[prost(enumeration = "GapSupport", tag = "12")]
     pub(super) gap_support: i32,
+    /// Whether the sender's disk is full, so that all its compacted logs need a pass.
+    #[prost(bool, tag = "13")]
+    pub(super) is_disk_full: bool,
 }
 
 /// How far a broker takes part in compaction.

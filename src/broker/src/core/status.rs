@@ -14,6 +14,7 @@ use super::key::key;
 use super::replica::Replica;
 use crate::ShardId;
 use crate::clock::Skew;
+use crate::storage::is_full;
 
 /// The input of a [`ShardReporter`](placement_client::broker::ShardReporter).
 #[derive(Clone, Debug, Default)]
@@ -38,6 +39,7 @@ impl Core {
         let assigned = self.replicas.values().find(|replica| replica.is_assigned());
         let error =
             assigned.and_then(|replica| self.context.storage.append(replica.log.id(), &[]).err());
+        self.context.disks.is_full = error.as_ref().is_some_and(is_full);
         self.probe_error = error.map(|error| error.to_string());
     }
 

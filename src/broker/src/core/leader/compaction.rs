@@ -103,27 +103,33 @@ impl Leading<'_> {
         if self.log.due_goal().is_none() && committed > target.max(marks.basis) {
             let uncleaned_bytes = self.log.uncleaned_bytes(self.context);
             let is_large = uncleaned_bytes >= self.log.clean_bytes().max(UNCLEANED_BYTES_MIN);
-            // The uncleaned records of a quiet shard may have tombstones, and those on a full disk may make room.
-            let needs_room = self.log.is_failing()
-                || (self.leader.followers.iter()).any(|progress| {
-                    progress.is_failing()
-                        && progress.position.end > target
-                        && self.assignment.has_replica_on(progress.node())
-                });
-            let interval_ms = if needs_room { 0 } else { lifetime_ms };
+            // The uncleaned records of a quiet shard may have tombstones.
             let now_ms = self.context.now_ms;
             let is_old = match self.log.compaction.last_pass {
                 Some((ended_ms, took_ms)) => {
-                    now_ms - ended_ms >= interval_ms.max(IDLE_FACTOR * took_ms)
+                    now_ms - ended_ms >= lifetime_ms.max(IDLE_FACTOR * took_ms)
                 }
                 // The horizon's time outlasts a restart.
-                None => now_ms.max(time_ms.saturating_sub(marks.horizon_ms)) >= interval_ms,
+                None => now_ms.max(time_ms.saturating_sub(marks.horizon_ms)) >= lifetime_ms,
             };
-            if is_large || is_old {
+            if is_large || is_old || self.needs_room(target) {
                 self.log.compaction.target = Some(committed);
             }
         }
         self.move_horizon(lifetime_ms, time_ms, confirmed_ms);
+    }
+
+    /// Whether a replica takes no records, perhaps for lack of room, and has some beyond `target`. Its log does not
+    /// grow meanwhile, so that makes only one pass due.
+    fn needs_room(&self, target: u64) -> bool {
+        let disks = &self.context.disks;
+        self.log.is_failing()
+            || disks.is_full
+            || self.leader.followers.iter().any(|progress| {
+                (progress.is_failing() || disks.is_peer_full(progress.node()))
+                    && progress.position.end > target
+                    && self.assignment.has_replica_on(progress.node())
+            })
     }
 
     fn move_horizon(&mut self, lifetime_ms: u64, time_ms: u64, confirmed_ms: u64) {

@@ -7,6 +7,7 @@ pub(super) mod clocks;
 pub(super) mod contacts;
 pub(super) mod copy_rate;
 pub(super) mod crashes;
+pub(super) mod disks;
 pub(super) mod known_groups;
 pub(super) mod lease;
 pub(super) mod outbox;

@@ -80,3 +80,25 @@ fn only_a_reader_that_may_have_missed_a_tombstone_is_told() -> Checked {
     assert!(!read(&mut world, 3).may_lack_tombstones(3, clean_end));
     Ok(())
 }
+
+#[test]
+fn full_disk_gets_a_pass_at_once_however_long_the_last_one_took() -> Checked {
+    // Broker 1 leads, and broker 2 follows.
+    for full in [1, 2] {
+        let mut world = quiet("1h");
+        update(&mut world, 0..4)?;
+        world.run(2_000)?;
+        for node in 1..=3 {
+            let core = core_of(&mut world, node);
+            let log = &mut core.replicas.get_mut(&(GROUP.0, 0)).unwrap().log;
+            log.compaction.last_pass = Some((core.context.now_ms, 60_000));
+        }
+        update(&mut world, 0..4)?;
+        world.run(2_000)?;
+        assert!(world.stored(full, 0).value(0).is_some());
+        world.machine(full).disk.0.lock().is_full = true;
+        world.run(5_000)?;
+        assert_eq!(world.stored(full, 0).value(0), None);
+    }
+    Ok(())
+}

@@ -25,6 +25,8 @@ pub(super) const LIFETIME: &str = "3s";
 const READER_MS: u64 = 2_500;
 /// A slow reader pauses for up to this time.
 const SLOW_READER_MS: u64 = 10_000;
+/// How often a broker tests whether its disk is full.
+const PROBE_MS: u64 = 500;
 const HOT_KEYS: u64 = 4;
 const COLD_KEYS: u64 = 50;
 
@@ -246,6 +248,9 @@ impl World {
             truth.extend((offset == truth.len() as u64).then_some(value));
         }
         drop(platter);
+        if self.now().is_multiple_of(PROBE_MS) {
+            process.core.probe_log();
+        }
         let number = self.pick_shard();
         if self.is_compacted() && self.now() < process.lease_end_ms && !self.crashes.always_confirms
         {
