@@ -102,3 +102,30 @@ fn full_disk_gets_a_pass_at_once_however_long_the_last_one_took() -> Checked {
     }
     Ok(())
 }
+
+#[test]
+fn returning_replica_without_room_for_the_old_and_the_new_values_rejoins() -> Checked {
+    let update_all = |world: &mut World| {
+        (0..5).try_for_each(|part| update(world, 10 * part..10 * part + 10))?;
+        world.run(4_000)
+    };
+    let mut world = quiet(LIFETIME);
+    world.value_bytes = 200;
+    update_all(&mut world)?;
+    let live_bytes = world.machine(2).disk.0.lock().used_bytes();
+    world.crash(2, u64::MAX);
+    world.run(5_000)?;
+    update_all(&mut world)?;
+    update_all(&mut world)?;
+    world.await_shards("get clean on the leader", |world, _| {
+        world.stored(1, 0).marks.basis == 150
+    })?;
+
+    world.machine(2).disk.0.lock().capacity = Some(live_bytes * 7 / 4);
+    world.machine(2).resumes_ms = 0;
+    world.run(10_000)?;
+    let stored = world.stored(2, 0);
+    assert_eq!((stored.end(), stored.resets), (150, 0));
+    assert!(world.isr(0).contains(&2));
+    Ok(())
+}

@@ -124,6 +124,10 @@ pub(super) struct Platter {
     pub(super) durable: BTreeMap<Key, Stored>,
     unsynced: Vec<(Key, Change)>,
     pub(super) is_full: bool,
+    /// The most bytes of all logs together, if there is a limit.
+    pub(super) capacity: Option<u64>,
+    /// The size of the last append that did not fit. An append without records succeeds only once that much fits.
+    refused_bytes: u64,
     /// Whether the log lacks stored commit offsets, repairs and batches, as an application's own log may.
     pub(super) is_basic: bool,
     /// Whether the log supports no compaction.
@@ -137,6 +141,25 @@ pub(super) struct Platter {
 }
 
 impl Platter {
+    pub(super) fn used_bytes(&self) -> u64 {
+        self.visible.values().map(|stored| stored.bytes).sum()
+    }
+
+    /// Checks that the disk has room for `records`.
+    fn admit(&mut self, records: &[Record]) -> io::Result<()> {
+        let size = |record: &Record| bytes_of(std::slice::from_ref(record)) * record.span();
+        let bytes = match records {
+            [] => self.refused_bytes,
+            _ => records.iter().map(size).sum(),
+        };
+        let exceeds = |capacity: u64| self.used_bytes() + bytes > capacity;
+        if self.is_full || self.capacity.is_some_and(exceeds) {
+            self.refused_bytes = bytes;
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    }
+
     fn persist(&mut self, count: usize) {
         for (key, change) in self.unsynced.drain(..count) {
             change(self.durable.entry(key).or_default());
@@ -250,9 +273,7 @@ impl Log for Disk {
     }
 
     fn append(&mut self, id: ShardId, records: &[Record]) -> io::Result<()> {
-        if self.0.lock().is_full {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
+        self.0.lock().admit(records)?;
         records.iter().cloned().try_for_each(|record| {
             self.change(id, move |stored| {
                 if record.is_batch {

@@ -278,14 +278,15 @@ impl ReplicaLog {
     /// What the next pass has to achieve, if one is due.
     pub(crate) fn due_goal(&self) -> Option<Goal> {
         let Compaction { marks, done, .. } = self.compaction;
-        // A log on a full disk reaches no later target until a pass has made room.
+        // A log on a full disk reaches no later target until a pass has made room. That includes its basis: the first
+        // records of a copy already replace the values that the log had before.
         let limit = if self.is_failing() {
             self.committed
         } else {
             u64::MAX
         };
         let goal = Goal {
-            target: self.compaction.target?.min(limit).max(marks.basis),
+            target: self.compaction.target?.max(marks.basis).min(limit),
             expired: marks.expired,
         };
         let has_expired_tombstones = goal.expired > marks.purged.max(done.expired).max(self.start);
