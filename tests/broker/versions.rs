@@ -95,6 +95,13 @@ mod slow {
                 rig.install(2, rig.launch(0))?;
                 let forecast = "can stop taking writes; the worst case is broker 1";
                 rig.fleet.shows("cluster health", forecast)?;
+                for node in [2, 3] {
+                    let finding = format!("jobs/0 is failing on broker {node}");
+                    rig.fleet.shows("cluster health", &finding)?;
+                    let line = format!("shard transfer jobs/0 --to {node}");
+                    let (code, text) = rig.fleet.center.ctl().outcome(&line)?;
+                    ensure!(code != 0 && text.contains(cause), text);
+                }
 
                 rig.install(3, rig.launch(1))?;
                 rig.fleet.transfer(JOBS, 3)?;

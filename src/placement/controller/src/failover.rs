@@ -20,6 +20,8 @@ struct Failover<'a> {
     brokers: &'a BrokerStates,
     id: ShardId,
     health: &'a ShardHealth,
+    /// Whether the leader was failing before it led. The shard's workload is then not the cause, so nothing pauses.
+    failed_before_leading: bool,
 }
 
 /// How a broker ranks as the successor for a failing shard. The least is the best, and earlier fields weigh more.
@@ -60,6 +62,7 @@ pub(super) fn move_failing_shards(
             brokers,
             id,
             health,
+            failed_before_leading: shards.failed_as_followers.contains(&(id, leader.id)),
         };
         if failover.must_pause() {
             continue;
@@ -82,11 +85,12 @@ pub(super) fn move_failing_shards(
                 .filter(|node| !failover.is_avoided(*node) && failover.is_first_try(*node));
             unplaced.push((id, candidates.collect()));
         } else {
-            // Elect an asynchronous replica as if the leader had died, even against caps, `leader_zones` or a drain. An
-            // asynchronous broker implies data format 3, which `ChooseLeaders` needs.
+            // Elect an asynchronous replica, or one that works beside a leader that never did, as if the leader had
+            // died: even against caps, `leader_zones` or a drain.
             let mut in_sync = shard.isr().filter_map(|node| evidence.broker(node));
             let successor = in_sync.find(|broker| {
-                let is_fit = broker.is_asynchronous && broker.is_reliable();
+                let works = failover.failed_before_leading && !evidence.is_starting(id, broker.id);
+                let is_fit = (broker.is_asynchronous || works) && broker.is_reliable();
                 is_fit
                     && !targets.down.contains(&broker.id)
                     && failover.rank_successor(broker.id).is_some()
@@ -134,6 +138,7 @@ impl Failover<'_> {
         let is_brief = |since| now < since + health.backoff.length;
         matches!(health.condition, Condition::Failing { since, .. } if is_brief(since))
             && health.is_recurring
+            && !self.failed_before_leading
             && !self.evidence.is_job(self.id)
     }
 
@@ -170,7 +175,9 @@ impl Failover<'_> {
                 &cause.unwrap_or_default(),
                 &evidence.detail(id, node).to_string(),
             );
-        let may_try = self.is_first_try(node) || !self.health.backoff.is_running(evidence.now);
+        let may_try = self.failed_before_leading
+            || self.is_first_try(node)
+            || !self.health.backoff.is_running(evidence.now);
         let failed_at = self.health.failures.get(&node).map(|failure| failure.time);
         let is_doubtful = self.is_avoided(node) || self.is_affected(node);
         let is_unready = evidence.reported(id, node) > Some(ShardState::Ready);

@@ -284,6 +284,7 @@ impl<H: Host> Core<H> {
         };
         let (now, load) = (self.host.log_time_ms(), self.figures(cluster));
         let failed = self.with_health(cluster, |health, _| health.replicas.failed.clone());
+        let failing = self.exclusions(cluster).failing_replicas;
         let paused = self.paused_balancing(cluster);
         Ok(self.host.read(|state| {
             let down = DownBrokers::of(state, cluster, is_expired).frozen_by(
@@ -291,7 +292,8 @@ impl<H: Host> Core<H> {
                 state,
                 cluster,
             );
-            let mut intents = scheduler::intents(state, cluster, &down, &load, &failed, now);
+            let mut intents =
+                scheduler::intents(state, cluster, &down, &load, &failed, &failing, now);
             self.memory()
                 .pass
                 .lock()

@@ -14,12 +14,14 @@ use std::collections::BTreeSet;
 /// replicas in the previous attempt. In the second half of the attempts, such brokers get none.
 const REPLANS_MAX: usize = 6;
 
-/// The brokers and jobs that plans have to leave out because of failing shards.
+/// The brokers, jobs and replicas that plans have to leave out because of failing shards.
 pub(super) struct Exclusions {
     /// The avoided brokers, which plans give nothing. A broker that a failing shard has left only seems to have room.
     pub brokers: BTreeSet<BrokerId>,
     /// The jobs that fail on broker after broker. They keep moving by themselves, so they make no broker busier.
     pub chronic_jobs: BTreeSet<ShardId>,
+    /// The in-sync replicas that could not serve as the leader.
+    pub failing_replicas: BTreeSet<(ShardId, BrokerId)>,
 }
 
 impl<H: Host> Core<H> {
@@ -54,6 +56,7 @@ impl<H: Host> Core<H> {
         let Exclusions {
             brokers: avoided,
             chronic_jobs,
+            failing_replicas,
         } = self.exclusions(cluster);
         let left_out = &unstable | &avoided;
         let (fingerprint, inputs) = self.host.read(|state| {
@@ -67,7 +70,7 @@ impl<H: Host> Core<H> {
             });
             let mut fingerprint =
                 scheduler::stable_fingerprint(state, cluster, &load, &left_out, now)?;
-            fingerprint.omitted = chronic_jobs.len();
+            fingerprint.omitted = chronic_jobs.len() + failing_replicas.len();
             let has_changed = known.as_ref() != Some(&fingerprint);
             has_changed.then(|| {
                 let mut inputs = scheduler::planner_inputs(state, cluster, now);
@@ -89,6 +92,7 @@ impl<H: Host> Core<H> {
         let mut is_restricted = !unstable.is_disjoint(&avoided);
         let plans = inputs.into_iter().filter_map(|mut input| {
             input.omit(&chronic_jobs);
+            input.pass_over(&failing_replicas);
             input.leave_out(&left_out);
             for attempt in 0..REPLANS_MAX {
                 let mut plan = input.rebalance()?;
@@ -139,7 +143,7 @@ impl<H: Host> Core<H> {
         plan.map(Command::Rebalance)
     }
 
-    /// The brokers and the jobs of a cluster that plans have to leave out now.
+    /// The brokers, jobs and replicas of a cluster that plans have to leave out now.
     pub(super) fn exclusions(&self, cluster: ClusterId) -> Exclusions {
         self.with_health(cluster, |health, evidence| {
             let now = evidence.now;
@@ -150,6 +154,7 @@ impl<H: Host> Core<H> {
                     .broker_states(now)
                     .select(BrokerState::is_avoided_by_plans),
                 chronic_jobs,
+                failing_replicas: evidence.failing_in_sync().collect(),
             }
         })
     }
@@ -163,14 +168,18 @@ impl<H: Host> Core<H> {
             .lock()
             .get(&plan.cluster)
             .is_some_and(Restart::holds_jobs);
-        let avoided = self.exclusions(plan.cluster).brokers;
+        let excluded = self.exclusions(plan.cluster);
         self.with_health(plan.cluster, |health, evidence| {
             let failing = health
                 .shards
                 .select(|shard| shard.first_failed_on.is_some());
             plan.moves.retain(|step| match *step {
                 _ if holds_jobs && evidence.is_job(step.shard()) => false,
-                Move::Leader { shard, to } => !failing.contains(&shard) && !avoided.contains(&to),
+                Move::Leader { shard, to } => {
+                    !failing.contains(&shard)
+                        && !excluded.brokers.contains(&to)
+                        && !excluded.failing_replicas.contains(&(shard, to))
+                }
                 Move::Replica { .. } => true,
             });
         });

@@ -185,6 +185,7 @@ impl Fix {
             Obstacle::NoRoom(size) => Fix::Free(broker, size),
             Obstacle::SameAddress(_) => Fix::OwnAddress(broker),
             Obstacle::Unknown(unknown) => Fix::LoadReports(broker, unknown),
+            Obstacle::Failing => return None,
             Obstacle::Constraint(constraint) => match constraint {
                 Constraint::NotServing | Constraint::Stopping => Fix::Start(broker),
                 Constraint::Draining => Fix::Undrain(broker),

@@ -29,13 +29,15 @@ struct IntentContext<'a> {
 }
 
 /// Lists the work in a cluster. Repairs and replica count changes are listed until they are done; of finished plans
-/// and manual moves, only the newest is listed.
+/// and manual moves, only the newest is listed. The `failed_replicas` are due for replacement, and the
+/// `failing_replicas` are in sync, but get no leadership.
 pub fn intents(
     state: &State,
     cluster: ClusterId,
     down: &DownBrokers,
     figures: &Figures,
     failed_replicas: &BTreeSet<(ShardId, BrokerId)>,
+    failing_replicas: &BTreeSet<(ShardId, BrokerId)>,
     now: Millis,
 ) -> Vec<Intent> {
     let Some(cluster) = state.cluster(cluster) else {
@@ -47,6 +49,7 @@ pub fn intents(
         figures
     };
     let mut targets = Targets::new(state, cluster.id, figures);
+    targets.failing.clone_from(failing_replicas);
     (targets.down).extend(
         state
             .brokers(cluster.id)

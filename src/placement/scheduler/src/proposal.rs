@@ -200,6 +200,26 @@ impl PlannerInput {
         }
     }
 
+    /// Plans as if these followers were out of sync, so that they get no leadership.
+    pub fn pass_over(&mut self, followers: &BTreeSet<(ShardId, BrokerId)>) {
+        if followers.is_empty() {
+            return;
+        }
+        let all = std::mem::take(&mut self.problem.shards);
+        for (shard, id) in all.iter().zip(&self.shards) {
+            let mut replicas = shard.replicas.to_vec();
+            for replica in &mut replicas {
+                let broker = self.nodes[replica.node as usize];
+                replica.in_sync &=
+                    shard.leader == Some(replica.node) || !followers.contains(&(*id, broker));
+            }
+            self.problem.shards.push(planner::ShardInput {
+                replicas: &replicas,
+                ..shard
+            });
+        }
+    }
+
     /// Leaves the replicas of replicated groups where they are, so that only their leaders are balanced.
     pub fn keep_replicas(&mut self) {
         if self.mode == GroupMode::Replicated {

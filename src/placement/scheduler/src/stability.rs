@@ -21,7 +21,7 @@ pub struct LoadFingerprint {
     layout: u64,
     loads: Vec<BrokerCounts>,
     left_out: BTreeSet<BrokerId>,
-    /// The number of jobs that the plan ignores.
+    /// The number of jobs and replicas that the plan ignores.
     pub omitted: usize,
 }
 

@@ -33,6 +33,9 @@ pub enum Obstacle {
     /// A figure that the decision needs is missing.
     #[error("{0}")]
     Unknown(Unknown),
+    /// The broker reports its replica as failing, and so could not serve as the leader.
+    #[error("has a failing replica of a shard that it is to lead")]
+    Failing,
 }
 
 /// Whether a change of leader can wait for a broker with room.
@@ -87,6 +90,8 @@ pub struct Targets<'a> {
     pub(crate) refusals: BTreeSet<(ShardId, BrokerId)>,
     /// Replicas that get no leadership, because their state machine is catching up.
     pub(crate) rebuilding: BTreeSet<(ShardId, BrokerId)>,
+    /// In-sync replicas that get no leadership, because they are failing. Unlike a rebuild, that can last.
+    pub(crate) failing: BTreeSet<(ShardId, BrokerId)>,
     clashes: OnceCell<BTreeMap<BrokerId, BrokerId>>,
 }
 
@@ -115,6 +120,7 @@ impl<'a> Targets<'a> {
             cut_off: BTreeSet::new(),
             refusals: BTreeSet::new(),
             rebuilding: BTreeSet::new(),
+            failing: BTreeSet::new(),
             clashes: OnceCell::new(),
         }
     }
@@ -279,14 +285,18 @@ impl<'a> Targets<'a> {
         self.ledger.book_move(id, from, to);
     }
 
-    /// Whether an in-sync replica of a shard is rebuilding its state. `apply` does not know that, and might elect it.
-    pub(crate) fn has_rebuilding(&self, id: ShardId) -> bool {
-        let shard = self.state.shard(id).filter(|_| !self.rebuilding.is_empty());
-        shard.is_some_and(|shard| {
-            shard
-                .isr()
-                .any(|node| self.rebuilding.contains(&(id, node)))
-        })
+    /// Whether a replica is rebuilding its state or is failing, and so could not serve as the leader now.
+    fn is_unfit(&self, id: ShardId, node: BrokerId) -> bool {
+        self.rebuilding.contains(&(id, node)) || self.failing.contains(&(id, node))
+    }
+
+    /// Whether an in-sync replica of a shard is rebuilding or failing. `apply` does not know that, and might elect it.
+    pub(crate) fn has_unfit(&self, id: ShardId) -> bool {
+        if self.rebuilding.is_empty() && self.failing.is_empty() {
+            return false;
+        }
+        let shard = self.state.shard(id);
+        shard.is_some_and(|shard| shard.isr().any(|node| self.is_unfit(id, node)))
     }
 
     /// Whether a broker is silent to the center or to its followers. `apply` does not know that, and might elect it.
@@ -298,7 +308,7 @@ impl<'a> Targets<'a> {
     /// elect one, or no broker is fully suitable.
     pub(crate) fn leader(&mut self, id: ShardId, urgency: Urgency) -> Option<BrokerId> {
         let is_known = self.ledger.is_by_load() || self.ledger.has_memory();
-        let is_needed = is_known || self.has_silent() || self.has_rebuilding(id);
+        let is_needed = is_known || self.has_silent() || self.has_unfit(id);
         is_needed.then(|| self.leader_by(id, urgency, |_| Some(())))?
     }
 
@@ -324,7 +334,7 @@ impl<'a> Targets<'a> {
         let candidates = nodes.into_iter().filter_map(|node| {
             let broker = state
                 .broker(BrokerKey { cluster, node })
-                .filter(|_| !self.down.contains(&node) && !self.rebuilding.contains(&(id, node)))?;
+                .filter(|_| !self.down.contains(&node) && !self.is_unfit(id, node))?;
             let tally = self.ledger.tally(node);
             let mut candidate = state
                 .leader_candidate(cluster, &options.rules, shard, broker)
@@ -352,6 +362,9 @@ impl<'a> Targets<'a> {
         match step {
             Move::Replica { shard, from, to } => {
                 Some((to, self.copy_obstacle(shard, Some(from), to)?))
+            }
+            Move::Leader { shard, to } if self.failing.contains(&(shard, to)) => {
+                Some((to, Obstacle::Failing))
             }
             Move::Leader { shard, to } => Some((to, self.ledger.lead_obstacle(shard, to)?)),
         }

@@ -87,6 +87,21 @@ impl<'a> Evidence<'a> {
         reporters.flat_map(|(node, reported)| reported.failing.iter().map(move |id| (*id, node)))
     }
 
+    /// The replicas that fail for a reason of their own. Only brokers of the library report no other failure: programs
+    /// such as Redis also report one if their leader is at fault.
+    pub fn failing_by_themselves(self) -> impl Iterator<Item = (ShardId, BrokerId)> {
+        self.failing_replicas()
+            .filter(move |(_, node)| self.broker(*node).is_some_and(Broker::uses_library))
+    }
+
+    /// The replicas that fail for a reason of their own and are in sync all the same, as an outdated one is.
+    pub fn failing_in_sync(self) -> impl Iterator<Item = (ShardId, BrokerId)> {
+        self.failing_by_themselves().filter(move |(id, node)| {
+            let shard = self.state.shard(*id);
+            shard.is_some_and(|shard| shard.isr().any(|member| member == *node))
+        })
+    }
+
     /// The [rebuilding](Reported::rebuilding) replicas of the brokers whose reports are recent.
     pub fn rebuilding_replicas(self) -> impl Iterator<Item = (ShardId, BrokerId)> {
         let recent = self

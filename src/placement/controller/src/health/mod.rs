@@ -25,7 +25,9 @@ mod tests;
 pub(super) mod timing;
 
 pub use lost::{lost_groups, unready_shards};
-pub use summary::{OutageSummary, has_rebuilding, unready_after_restart, warning};
+pub use summary::{
+    OutageSummary, failing_successor, has_rebuilding, unready_after_restart, warning,
+};
 
 pub(super) use broker::{Event, ProbeResult};
 pub(super) use broker_state::{BrokerState, BrokerStates};

@@ -68,5 +68,17 @@ impl Replicas {
         observed.failed_replicas.extend(&self.failed);
         observed.refusals.extend(self.rejections.keys());
         observed.rebuilding.extend(evidence.rebuilding_replicas());
+
+        let is_capable = |id, node| {
+            evidence.broker(node).is_some_and(Broker::may_follow)
+                && !observed.verdicts.is_silent(evidence.key(node))
+                && !evidence.is_failing(id, node)
+        };
+        // Without a capable replica, a failing leader is better than none: a returning replica catches up from it.
+        let passed_over = Vec::from_iter(evidence.failing_in_sync().filter(|(id, _)| {
+            let shard = state.shard(*id);
+            shard.is_some_and(|shard| shard.isr().any(|node| is_capable(*id, node)))
+        }));
+        observed.failing.extend(passed_over);
     }
 }

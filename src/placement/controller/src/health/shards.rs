@@ -23,6 +23,8 @@ pub struct Shards {
     pub blame: BTreeMap<BrokerId, usize>,
     /// When a follower has last stopped on each broker.
     pub follower_stops: BTreeMap<BrokerId, Millis>,
+    /// The replicas that have been failing since a time at which they did not lead.
+    pub failed_as_followers: BTreeSet<(ShardId, BrokerId)>,
     /// When an outage has last begun on each broker.
     last_outages: BTreeMap<BrokerId, Millis>,
     /// When a failure on each broker was first attributed to another cause. The broker is blamed for the next outage
@@ -84,6 +86,11 @@ impl Shards {
     /// that have just begun to work again, each with the broker on which it was failing.
     pub(super) fn update(&mut self, evidence: Evidence<'_>) -> Vec<(ShardId, BrokerId)> {
         let Evidence { state, now, .. } = evidence;
+        let known = std::mem::take(&mut self.failed_as_followers);
+        self.failed_as_followers = evidence
+            .failing_by_themselves()
+            .filter(|&(id, node)| evidence.leader(id) != Some(node) || known.contains(&(id, node)))
+            .collect();
         for (id, shard, leader) in evidence.failing_leaders() {
             let failure = Failure {
                 time: now,

@@ -232,6 +232,20 @@ pub fn unready_after_restart(readiness: &Readiness, broker: BrokerId) -> Option<
         .max_by_key(|unready| unready.state)
 }
 
+/// The report of the replica on broker `to`, if that is failing while another in-sync replica of the shard is not.
+pub fn failing_successor<'a>(
+    readiness: &'a Readiness,
+    id: ShardId,
+    shard: &Shard,
+    to: BrokerId,
+) -> Option<&'a Unready> {
+    let has_capable = shard.isr().any(|node| !readiness.is_failing(id, node));
+    let mut reports = readiness.unready.iter();
+    reports
+        .find(|report| (report.shard, report.node) == (id, to))
+        .filter(|report| report.state == ShardState::Failing && has_capable)
+}
+
 /// Whether a broker of the library is still rebuilding the state of an in-sync replica, and so could not take over.
 pub fn has_rebuilding(readiness: &Readiness, state: &State) -> bool {
     readiness.unready.iter().any(

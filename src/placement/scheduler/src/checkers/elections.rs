@@ -128,23 +128,26 @@ pub(super) fn awaits_leader(state: &State, observed: &Observations, key: BrokerK
         })
 }
 
-/// Chooses the successors of a broker for its heavy shards and those with a rebuilding replica, by priority and then
-/// the heaviest first, and for all of them while other brokers are silent. Returns whether batches may take the rest.
-/// Batches ignore memory and rebuilding replicas, so they take nothing from a broker that can wait.
+/// Chooses the successors of a broker for its heavy shards and those with a rebuilding or failing replica, by priority
+/// and then the heaviest first, and for all of them while other brokers are silent. Returns whether batches may take
+/// the rest. Batches ignore memory and such replicas, so they take nothing from a broker that can wait.
 fn choose_successors(
     state: &State,
     key: BrokerKey,
     targets: &mut Targets<'_>,
     commands: &mut Vec<Command>,
 ) -> bool {
-    let led_with_rebuilding = |(id, _): &(ShardId, BrokerId)| {
+    let led_with_unfit = |(id, _): &(ShardId, BrokerId)| {
         state
             .shard(*id)
             .is_some_and(|shard| shard.is_led_by(key.node))
-            && targets.has_rebuilding(*id)
+            && targets.has_unfit(*id)
     };
-    let has_rebuilding = targets.rebuilding.iter().any(led_with_rebuilding);
-    let can_wait = (targets.ledger.guards_leaders() || has_rebuilding)
+    let has_unfit = targets
+        .rebuilding
+        .union(&targets.failing)
+        .any(led_with_unfit);
+    let can_wait = (targets.ledger.guards_leaders() || has_unfit)
         && state.broker(key).is_some_and(Broker::may_follow);
     let urgency = if can_wait {
         Urgency::Planned
@@ -152,11 +155,7 @@ fn choose_successors(
         Urgency::Failover
     };
     let has_silent = targets.has_silent();
-    if !targets.ledger.is_by_load()
-        && !targets.ledger.has_memory()
-        && !has_silent
-        && !has_rebuilding
-    {
+    if !targets.ledger.is_by_load() && !targets.ledger.has_memory() && !has_silent && !has_unfit {
         return !can_wait;
     }
     let evacuation = Evacuation::new(state, key, EvacuationKind::Leaderships);
@@ -164,23 +163,30 @@ fn choose_successors(
     let led = state.walk(key.cluster, None).filter(|(cursor, shard)| {
         shard.is_led_by(key.node) && evacuation.is_pending(state, cursor.shard, shard)
     });
-    let heavy = led.filter_map(
-        |(
-            Cursor {
-                priority,
-                shard: id,
+    let heavy =
+        led.filter_map(
+            |(
+                Cursor {
+                    priority,
+                    shard: id,
+                },
+                shard,
+            )| {
+                let weight = weigh(targets.ledger.leadership(id));
+                (can_wait || has_silent || weight >= HEAVY_MIN || targets.has_unfit(id))
+                    .then_some((Reverse((priority, weight)), id, shard.shard_epoch))
             },
-            shard,
-        )| {
-            let weight = weigh(targets.ledger.leadership(id));
-            (can_wait || has_silent || weight >= HEAVY_MIN || targets.has_rebuilding(id))
-                .then_some((Reverse((priority, weight)), id, shard.shard_epoch))
-        },
-    );
+        );
     let mut heavy: Vec<_> = heavy.collect();
     heavy.sort_unstable();
     let mut transfers = heavy.into_iter().filter_map(|(_, shard, epoch)| {
-        let (to, expected) = (Some(targets.leader(shard, urgency)?), Some(epoch));
+        // No batch follows for a broker that can wait, so each of its shards needs a choice.
+        let to = if can_wait {
+            targets.leader_by(shard, urgency, |_| Some(()))
+        } else {
+            targets.leader(shard, urgency)
+        };
+        let (to, expected) = (Some(to?), Some(epoch));
         Some(Command::TransferLeader {
             shard,
             to,

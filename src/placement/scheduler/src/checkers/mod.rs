@@ -45,6 +45,8 @@ pub struct Observations {
     pub refusals: BTreeSet<(ShardId, BrokerId)>,
     /// Replicas that may have all records, but could not serve as the leader yet: their state machine is catching up.
     pub rebuilding: BTreeSet<(ShardId, BrokerId)>,
+    /// In-sync replicas that could not serve as the leader, in the shards that have one which could.
+    pub failing: BTreeSet<(ShardId, BrokerId)>,
     /// Replicas that a serving broker has reported as failing for `replace_after`, as on a broken disk.
     pub failed_replicas: BTreeSet<(ShardId, BrokerId)>,
     /// Assignment shards that fail on their owner and have found no room, each with the brokers that are worth a try.
@@ -61,11 +63,11 @@ impl Observations {
         let figures = self.figures.get(&cluster).unwrap_or(&Figures::Unmeasured);
         let mut targets = Targets::new(state, cluster, figures);
         targets.refusals.clone_from(&self.refusals);
-        targets.rebuilding.extend(
-            self.rebuilding
-                .iter()
-                .filter(|(id, _)| state.cluster_of(*id) == Some(cluster)),
-        );
+        let is_here = |(id, _): &&(ShardId, BrokerId)| state.cluster_of(*id) == Some(cluster);
+        targets
+            .rebuilding
+            .extend(self.rebuilding.iter().filter(is_here));
+        targets.failing.extend(self.failing.iter().filter(is_here));
         let expired = self.verdicts.expired();
         let expired =
             expired.filter(|session| session.node.cluster == cluster && is_alive(state, *session));

@@ -378,7 +378,7 @@ impl Moves<'_, '_> {
             {
                 let to = if self.targets.ledger.guards_leaders()
                     || self.targets.has_silent()
-                    || self.targets.has_rebuilding(id)
+                    || self.targets.has_unfit(id)
                 {
                     let repairs = |to| repairs_leader(state, group, shard, to).then_some(());
                     let Some(to) = self.targets.leader_by(id, Urgency::Planned, repairs) else {

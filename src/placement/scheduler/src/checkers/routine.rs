@@ -134,10 +134,13 @@ fn operator_command(
         // The step would elect by counts, unless a plan has chosen the leader.
         let is_planned = operator.plan.is_some()
             && (operator.to == Some(next.node) || !targets.ledger.has_memory());
-        if !is_planned && let Some(to) = targets.leader(operator.shard, Urgency::Planned) {
+        let is_failing = targets.failing.contains(&(operator.shard, next.node));
+        if (!is_planned || is_failing)
+            && let Some(to) = targets.leader(operator.shard, Urgency::Planned)
+        {
             return Some(Command::transfer(operator.shard, shard, to));
         }
-        if !has_room {
+        if !has_room || is_failing {
             return None;
         }
         targets.ledger.promise_lead(operator.shard, next.node);

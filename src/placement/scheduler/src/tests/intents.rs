@@ -16,6 +16,7 @@ fn intent(center: &mut Fixture, kind: IntentKind, expired: &[u32]) -> Intent {
         &down,
         &scheduler::load::Figures::Unmeasured,
         &Default::default(),
+        &Default::default(),
         center.now,
     );
     intents.retain(|intent| intent.kind == kind);

@@ -98,6 +98,7 @@ async fn statuses(
                 &unresponsive.down(state),
                 &Figures::Unmeasured,
                 &Default::default(),
+                &Default::default(),
                 now,
             )
         };

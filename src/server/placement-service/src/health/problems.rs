@@ -294,8 +294,8 @@ pub(crate) fn of_readiness(
     ];
     let problems = states.into_iter().filter_map(|(state, code)| {
         let message = listed(
-            readiness
-                .shards(state)
+            named_replicas(readiness, state)
+                .into_iter()
                 .filter(|unready| !is_copy(unready))
                 .map(|it| describe(placement, it))
                 .collect(),
@@ -321,6 +321,20 @@ pub(crate) fn of_readiness(
     problems
         .chain(super::reported::problems(placement, cluster, readiness))
         .collect()
+}
+
+/// The replicas in a `state` that a problem names: one for each starting shard, and all that are failing. A message has
+/// room for few, so leaders come first, and each broker is named before any is named again.
+fn named_replicas(readiness: &Readiness, state: ShardState) -> Vec<&Unready> {
+    if state != ShardState::Failing {
+        return readiness.shards(state).collect();
+    }
+    let mut failing = Vec::from_iter(readiness.unready.iter().filter(|it| it.state == state));
+    failing.sort_by_key(|it| !it.leads);
+    let mut named = BTreeSet::new();
+    let (firsts, others): (Vec<&Unready>, Vec<&Unready>) =
+        failing.into_iter().partition(|it| named.insert(it.node));
+    [firsts, others].concat()
 }
 
 /// Shards that keep failing although they work in between, and brokers that are left empty after failures.

@@ -189,6 +189,7 @@ impl Shards<'_> {
         let transferring = async {
             let shard = store.shard(name).await?;
             self.check_memory(shard, to).await?;
+            self.check_successor(shard, to).await?;
             let revision = store
                 .change(Command::TransferLeader {
                     shard,
@@ -230,6 +231,33 @@ impl Shards<'_> {
             transferring,
         )
         .await
+    }
+
+    /// Refuses a leader transfer to a replica of the library that is failing, unless all in-sync replicas are.
+    async fn check_successor(self, id: ShardId, to: Option<BrokerId>) -> Result<()> {
+        let local = self.store.local();
+        let target = local.read(|state| {
+            let (cluster, shard) = (state.cluster_of(id)?, state.shard(id)?);
+            let node = to.unwrap_or(shard.preferred);
+            let uses_library = state.broker(BrokerKey { cluster, node })?.uses_library();
+            (uses_library && !shard.is_led_by(node)).then_some((cluster, node))
+        });
+        let Some((cluster, node)) = target else {
+            return Ok(());
+        };
+        let readiness = self.leader.readiness(cluster, true).await?;
+        let refusal = local.read(|state| {
+            let shard = state.shard(id)?;
+            let report = controller::health::failing_successor(&readiness, id, shard, node)?;
+            let cause = &report.detail;
+            Some(format!(
+                "broker {node} cannot lead while its replica is failing: {cause}"
+            ))
+        });
+        match refusal {
+            Some(reason) => Err(Rejection::Waiting(reason).into()),
+            None => Ok(()),
+        }
     }
 
     /// Refuses a leader transfer that would take its target above the low watermark of its memory.

@@ -7,6 +7,7 @@ mod churn;
 mod failing;
 mod hosts;
 mod memory;
+mod outdated;
 mod status;
 mod stuck;
 mod unknown;
