@@ -21,6 +21,7 @@ use super::node::lease::Leases;
 use super::node::outbox::Outboxes;
 use super::node::reads::BackgroundReads;
 use super::node::silences::{Presence, Silences};
+use super::node::slowness::{TOLERATED_MS, Wait};
 use super::node::syncs::Syncs;
 use super::node::totals::Totals;
 use crate::{Compactor, Log, ShardId};
@@ -213,6 +214,16 @@ impl Context {
         self.lag_policy == LagPolicy::Adaptive
             && self.contacts.is_slow(node, self.now_ms)
             && !mutant!(KeepsOutliers)
+    }
+
+    /// Records that broker `node` has just held up a shard, or has paused, for `length_ms`.
+    pub(crate) fn record_stall(&mut self, node: u32, length_ms: u64) {
+        let wait = Wait {
+            began_ms: self.now_ms.saturating_sub(length_ms),
+            ended_ms: self.now_ms,
+        };
+        let tolerated_ms = TOLERATED_MS.max(self.silences.limit_ms.unwrap_or(0));
+        self.contacts.record_stall(node, wait, tolerated_ms);
     }
 
     /// How a follower is heard, as far as that may take it out of the ISRs within the lag limit.

@@ -68,8 +68,10 @@ impl Core {
 
     /// Handles a beat from the registration `from`.
     pub(crate) fn receive_beat(&mut self, from: IsrMember, beat: &Beat) {
-        if beat.to == self.context.me {
-            self.context.silences.record_beat(from, beat);
+        if beat.to == self.context.me
+            && let Some(pause_ms) = self.context.silences.record_beat(from, beat)
+        {
+            self.context.record_stall(from.node, pause_ms);
         }
     }
 

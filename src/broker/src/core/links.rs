@@ -139,7 +139,9 @@ impl Core {
             .compacts
             .insert(from.node, gap_support == GapSupport::Compacts);
         self.context.crashes.record_message(from, always_confirms);
-        self.context.silences.record_message(from, is_deaf);
+        if let Some(pause_ms) = self.context.silences.record_message(from, is_deaf) {
+            self.context.record_stall(from.node, pause_ms);
+        }
         self.context.disks.record_message(from.node, is_disk_full);
         if !positions.is_empty() {
             self.context.contacts.record_message(from.node, wall_ms);

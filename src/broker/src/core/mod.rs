@@ -199,7 +199,7 @@ impl Core {
             self.leave_lost_peers();
         }
         let context = &mut self.context;
-        context.contacts.tick(elapsed_ms);
+        context.contacts.tick(elapsed_ms, now_ms);
         context.crashes.begin_scan();
         context
             .admission

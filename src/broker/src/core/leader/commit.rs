@@ -110,6 +110,9 @@ impl Leading<'_> {
             let limit_ms =
                 NEAR_MS.max(OUTLIER_FACTOR * self.usual_ms(node)) + grace_ms / SLOW_FACTOR;
             self.context.contacts.record_wait(node, wait, limit_ms);
+            if wait.took_ms() > limit_ms {
+                self.context.record_stall(node, wait.took_ms());
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::slowness::{Slowness, Wait};
+use super::slowness::{Slowness, Stalls, Wait};
 use crate::core::timing::RETRY_MS;
 use mutants::mutant;
 
@@ -29,6 +29,7 @@ struct Contact {
     /// The follower's wall clock: 0 until its first message, and `None` if its messages have no time.
     wall_ms: Option<u64>,
     slowness: Slowness,
+    stalls: Stalls,
 }
 
 impl Contacts {
@@ -46,10 +47,13 @@ impl Contacts {
         }
     }
 
-    pub(crate) fn tick(&mut self, elapsed_ms: u64) {
+    pub(crate) fn tick(&mut self, elapsed_ms: u64, now_ms: u64) {
         for contact in self.0.values_mut() {
             // A pause of this process does not count against the follower.
             contact.unresponsive_ms += elapsed_ms.min(RETRY_MS);
+            if elapsed_ms > RETRY_MS {
+                contact.stalls.excuse_until(now_ms);
+            }
         }
     }
 
@@ -59,6 +63,7 @@ impl Contacts {
             *contact = Contact {
                 wall_ms,
                 slowness: contact.slowness,
+                stalls: contact.stalls,
                 ..Contact::default()
             }
         });
@@ -78,11 +83,18 @@ impl Contacts {
             .and_modify(|contact| contact.slowness.record(wait, limit_ms));
     }
 
-    /// Whether a follower keeps taking much longer than the other replicas.
-    pub(crate) fn is_slow(&self, node: u32, now_ms: u64) -> bool {
+    /// Takes a time in which a follower alone has not responded, which is a stall if it exceeds `tolerated_ms`.
+    pub(crate) fn record_stall(&mut self, node: u32, wait: Wait, tolerated_ms: u64) {
         self.0
-            .get(&node)
-            .is_some_and(|contact| contact.slowness.is_slow(now_ms))
+            .entry(node)
+            .and_modify(|contact| contact.stalls.record(wait, tolerated_ms));
+    }
+
+    /// Whether a follower keeps taking much longer than the other replicas, or keeps stalling.
+    pub(crate) fn is_slow(&self, node: u32, now_ms: u64) -> bool {
+        self.0.get(&node).is_some_and(|contact| {
+            contact.slowness.is_slow(now_ms) || contact.stalls.is_slow(now_ms)
+        })
     }
 
     /// The followers that are [slow](Contacts::is_slow).

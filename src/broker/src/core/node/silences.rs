@@ -141,20 +141,19 @@ impl Silences {
         })
     }
 
-    pub(crate) fn record_beat(&mut self, from: IsrMember, beat: &Beat) {
+    /// Takes a beat. Returns for how long its sender has paused, if the beat ends a pause.
+    pub(crate) fn record_beat(&mut self, from: IsrMember, beat: &Beat) -> Option<u64> {
         let (clock_ms, limit_ms) = (self.clock_ms, self.limit_ms.max(Some(beat.limit_ms)));
-        let Some(neighbor) = self.neighbor(from) else {
-            return;
-        };
+        let neighbor = self.neighbor(from)?;
         if std::mem::replace(&mut neighbor.limit_ms, limit_ms).is_none() {
             neighbor.excuse_until(clock_ms);
         }
-        self.record_arrival(from, beat.is_deaf, beat.limit_ms / BEATS_PER_LIMIT);
+        self.record_arrival(from, beat.is_deaf, beat.limit_ms / BEATS_PER_LIMIT)
     }
 
-    /// Takes a message of the replication, whose sender `is_deaf` to this broker or not.
-    pub(crate) fn record_message(&mut self, from: IsrMember, is_deaf: bool) {
-        self.record_arrival(from, is_deaf, 0);
+    /// Like [`Silences::record_beat`], for a message of the replication, whose sender `is_deaf` to this broker or not.
+    pub(crate) fn record_message(&mut self, from: IsrMember, is_deaf: bool) -> Option<u64> {
+        self.record_arrival(from, is_deaf, 0)
     }
 
     fn neighbor(&mut self, member: IsrMember) -> Option<&mut Neighbor> {
@@ -163,15 +162,13 @@ impl Silences {
     }
 
     /// Takes anything from a neighbor, after which the next beat is due in `interval_ms`.
-    fn record_arrival(&mut self, from: IsrMember, is_deaf: bool, interval_ms: u64) {
+    fn record_arrival(&mut self, from: IsrMember, is_deaf: bool, interval_ms: u64) -> Option<u64> {
         let (clock_ms, connected_ms) = (self.clock_ms, self.connected_ms);
-        let Some(neighbor) = self.neighbor(from) else {
-            return;
-        };
+        let neighbor = self.neighbor(from)?;
         let due_ms = clock_ms.saturating_add(interval_ms);
         if is_deaf && !mutant!(HearsDeafPeers) {
             neighbor.arrival_due_ms = neighbor.arrival_due_ms.max(due_ms);
-            return;
+            return None;
         }
         let silent_ms = clock_ms.saturating_sub(neighbor.beat_due_ms);
         let was_connected = connected_ms.is_some_and(|since_ms| since_ms <= neighbor.beat_due_ms);
@@ -194,6 +191,7 @@ impl Silences {
             let node = from.node;
             self.changes.push(Change::Returned { node, silent_ms });
         }
+        (pause_ms.is_some() && was_connected).then_some(silent_ms)
     }
 
     /// Lets time pass, and returns whether a neighbor has fallen silent. Only those that `should_run` do.

@@ -251,7 +251,7 @@ impl World {
         )
     }
 
-    /// Only the first of many pauses costs a broker anything.
+    /// Only the first of a few brief pauses costs a broker anything.
     fn pause_again_and_again(&mut self) -> Checked {
         let node = self.leader_and_followers()[0];
         // A shorter pause may fall between two beats and two scans so that no peer notices it.
@@ -403,4 +403,26 @@ fn leader_without_the_center_answers_its_appends_once_a_peer_names_a_successor()
         .retain(|(from, to), _| [*from, *to].contains(&CENTER));
     world.run(2 * LIMIT_MS).unwrap();
     assert!(!holds_appends(&world, isr[0]));
+}
+
+#[test]
+fn broker_that_keeps_freezing_becomes_suspect_and_stops_no_shard() {
+    const FREEZE_MS: u64 = 2_500;
+    const PERIOD_MS: u64 = 12_000;
+    for (fails_over_fast, load) in [(true, 2 * LOAD), (true, 0), (false, 2 * LOAD)] {
+        let (mut world, isr) = calm_world(fails_over_fast);
+        world.load = load;
+        for _ in 0..6 {
+            world.history.slowest_ms.clear();
+            world.machine(isr[0]).resumes_ms = world.now() + FREEZE_MS;
+            world.run(PERIOD_MS).unwrap();
+        }
+        let case = format!("fast: {fails_over_fast}, load {load}");
+        let broker = world.center.state().broker(node_key(isr[0])).unwrap();
+        assert!(broker.suspicion.is_some(), "{case}");
+        let is_in_sync = |number| world.isr(number).contains(&isr[0]);
+        assert!(!(0..SHARDS).any(is_in_sync), "{case}");
+        let slowest_ms = world.history.slowest_ms.values().max();
+        assert!(slowest_ms < Some(&LIMIT_MS), "{case}: {slowest_ms:?} ms");
+    }
 }
