@@ -1,12 +1,14 @@
 //! Runs the [passes](Pass) of all replicas of a broker, one at a time. Each step that reads, calls the application's
 //! code or writes is a job for another thread.
 
+mod queue;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
-use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use self::queue::Queue;
 use super::Core;
 use super::context::Context;
 use super::event::Event;
@@ -25,8 +27,6 @@ const STUCK_MS: u64 = 60_000;
 const STUCK_JOBS_MAX: usize = 3;
 /// The pause after a pass that has failed.
 const FAILURE_MS: u64 = if cfg!(test) { 1_000 } else { 10_000 };
-/// The cleaner hurries once a replica has waited this long for the end of its pass.
-const HURRY_MS: u64 = 60_000;
 
 /// A step of a pass, for another thread.
 pub(crate) struct Cleaning {
@@ -69,8 +69,7 @@ impl Cleaning {
 #[derive(Default)]
 pub(super) struct Cleaner {
     running: Option<Running>,
-    /// The shard of the last pass. The next one is sought after it.
-    last: Key,
+    due: Queue,
     /// The shards with a job that has not come back, which get no other.
     busy: BTreeSet<Key>,
     queued: Option<Cleaning>,
@@ -114,6 +113,14 @@ fn may_clean(replica: &Replica, goal: Goal) -> bool {
         && !log.is_corrupt()
 }
 
+/// The goal of the pass that a replica could begin now, if there is one.
+fn ready_goal(replica: &Replica, context: &Context) -> Option<Goal> {
+    let goal = replica.log.due_goal()?;
+    let failure = replica.log.compaction.failure.as_ref();
+    let has_paused = failure.is_none_or(|(_, retry_ms)| *retry_ms <= context.now_ms);
+    (may_clean(replica, goal) && has_paused).then_some(goal)
+}
+
 impl Cleaner {
     pub(super) fn tick(&mut self, replicas: &mut BTreeMap<Key, Replica>, context: &mut Context) {
         if let Some(running) = &mut self.running {
@@ -123,34 +130,30 @@ impl Cleaner {
                 self.advance(pass, None, replicas, context);
             }
         }
+        if context.gap_support() == GapSupport::Compacts {
+            let running = self.running.as_ref().map(|running| running.shard);
+            for (shard, replica) in replicas.iter() {
+                if running != Some(*shard) && ready_goal(replica, context).is_some() {
+                    self.due.push(*shard);
+                }
+            }
+        }
         self.begin(replicas, context);
     }
 
     /// Begins the next pass that is due, unless one is running.
     fn begin(&mut self, replicas: &mut BTreeMap<Key, Replica>, context: &mut Context) {
-        if self.running.is_some()
-            || self.busy.len() >= STUCK_JOBS_MAX
-            || context.gap_support() != GapSupport::Compacts
-        {
+        if self.running.is_some() || self.busy.len() >= STUCK_JOBS_MAX {
             return;
         }
-        let later = replicas.range((Bound::Excluded(self.last), Bound::Unbounded));
-        let mut all = later.chain(replicas.range(..=self.last));
-        let Some((shard, log, goal)) = all.find_map(|(shard, replica)| {
-            let goal = replica.log.due_goal()?;
-            let failure = replica.log.compaction.failure.as_ref();
-            let is_ready = may_clean(replica, goal)
-                && failure.is_none_or(|(_, retry_ms)| *retry_ms <= context.now_ms)
-                && !self.busy.contains(shard);
-            is_ready.then_some((*shard, &replica.log, goal))
-        }) else {
+        let Some((shard, goal)) = self.due.pop(replicas, &self.busy, context) else {
             return;
         };
+        let log = &replicas[&shard].log;
         let mut pass = Pass::new(log.marks().clean.max(log.start())..goal.target, log.marks());
         if matches!(log.compaction.failure, Some((CompactionFault::DiskFull, _))) {
             pass.save_room();
         }
-        self.last = shard;
         self.running = Some(Running {
             shard,
             goal,
@@ -185,7 +188,7 @@ impl Cleaner {
             })
             .and_then(|()| next_work(&mut pass, &mut replica.log, context));
         replica.report_failure(context);
-        let due_ms = replica.log.compaction.due_since_ms;
+        let is_urgent = replica.is_pass_urgent(context);
         match work {
             Ok(Some(work)) => {
                 self.busy.insert(running.shard);
@@ -193,8 +196,7 @@ impl Cleaner {
                     shard: running.shard,
                     pass,
                     work,
-                    is_urgent: context.disks.is_full
-                        || due_ms.is_some_and(|due_ms| context.now_ms >= due_ms + HURRY_MS),
+                    is_urgent,
                 });
             }
             Ok(None) => running.waiting = Some(pass),

@@ -323,7 +323,7 @@ pub trait Log: Send + 'static {
 
     /// The marks of a shard's last [`Log::set_compaction`] since its last `reset`, or else the default ones. `None`
     /// says that the log supports no compaction. One that does also [keeps batches](Log::keeps_batches), and implements
-    /// the next three methods. Serve this one from memory.
+    /// [`Log::set_compaction`], [`Log::start_rewrite`] and [`Log::finish_rewrite`]. Serve this method from memory.
     fn compaction(&self, _shard: ShardId) -> Option<CompactionMarks> {
         None
     }
@@ -337,6 +337,13 @@ pub trait Log: Send + 'static {
         _producers: Option<ProducerTable>,
     ) -> io::Result<()> {
         Err(ErrorKind::Unsupported.into())
+    }
+
+    /// The offset up to which [`Log::start_rewrite`] would not be put off now. If that is below `end`, the log gets
+    /// ready for rewrites up to there, and the broker cleans other shards, syncs the log and calls again. This method
+    /// is called often, so serve it from memory.
+    fn rewritable_end(&mut self, _shard: ShardId, _end: u64) -> u64 {
+        u64::MAX
     }
 
     /// Prepares to replace the committed records from `offset` on with `records`, which take the same offsets in the

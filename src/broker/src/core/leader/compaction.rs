@@ -14,8 +14,6 @@ use crate::core::shard::log::{ReplicaLog, mix};
 use crate::core::timing::RETRY_MS;
 use mutants::mutant;
 
-/// Fewer uncleaned bytes than this begin no pass by their size.
-const UNCLEANED_BYTES_MIN: u64 = if cfg!(test) { 1_000 } else { 1 << 20 };
 /// Passes that only time has made due are at least this many times as far apart as one takes.
 const IDLE_FACTOR: u64 = if cfg!(test) { 2 } else { 10 };
 /// A follower that has not reported the result of an order gets it again after this time.
@@ -102,7 +100,7 @@ impl Leading<'_> {
         self.log.compaction.target = Some(target);
         if self.log.due_goal().is_none() && committed > target.max(marks.basis) {
             let uncleaned_bytes = self.log.uncleaned_bytes(self.context);
-            let is_large = uncleaned_bytes >= self.log.clean_bytes().max(UNCLEANED_BYTES_MIN);
+            let is_large = uncleaned_bytes >= self.log.due_bytes();
             // The uncleaned records of a quiet shard may have tombstones.
             let now_ms = self.context.now_ms;
             let is_old = match self.log.compaction.last_pass {

@@ -8,6 +8,10 @@ use crate::core::node::settings::Settings;
 
 /// A replica whose pass has been due for this long is reported as behind.
 const BEHIND_MS: u64 = 600_000;
+/// A pass that has been due for this long has had to wait, for other passes or for its own steps.
+const DELAYED_MS: u64 = 2_000;
+/// The cleaner hurries once a pass has been due for this long.
+const HURRY_MS: u64 = 60_000;
 
 impl Replica {
     /// Checks each second what stands against compaction, and has a leader direct it. The times are those by which
@@ -41,6 +45,9 @@ impl Replica {
             }
         }
         let is_due = context.compactor.is_some() && self.log.due_goal().is_some();
+        if is_due && self.log.compaction.due_since_ms.is_none() {
+            self.log.compaction.bytes_when_due = self.log.bytes(context);
+        }
         let compaction = &mut self.log.compaction;
         compaction.obstacle = obstacle;
         compaction.due_since_ms = is_due.then(|| compaction.due_since_ms.unwrap_or(context.now_ms));
@@ -87,6 +94,21 @@ impl Replica {
             .or_else(|| compaction.obstacle.clone())
             .or_else(|| compaction.failure.clone().map(|(fault, _)| fault))
             .or(is_behind.then_some(CompactionFault::Behind))
+    }
+
+    /// Whether the pass that is due should also take the records that have arrived since. In a log that is mostly
+    /// clean, they would not be worth the further pass by which the other replicas follow.
+    pub(crate) fn has_outgrown_target(&self, context: &Context) -> bool {
+        self.compaction_wait_ms(context) >= DELAYED_MS
+            && self.log.uncleaned_bytes(context) >= 2 * self.log.clean_bytes()
+    }
+
+    /// Whether the cleaner should pause less in the replica's pass: the disk is full, or the pass is overdue, or half
+    /// of the records for the next one have arrived already.
+    pub(crate) fn is_pass_urgent(&self, context: &Context) -> bool {
+        let (log, wait_ms) = (&self.log, self.compaction_wait_ms(context));
+        let has_grown = log.bytes(context) >= log.compaction.bytes_when_due + log.due_bytes() / 2;
+        context.disks.is_full || wait_ms >= HURRY_MS || wait_ms >= DELAYED_MS && has_grown
     }
 
     /// For how long a pass has been due.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Checked;
 use super::center::{GROUP, shard_id};
 use super::compaction::LIFETIME;
-use super::world::World;
+use super::world::{LOAD, World};
 use crate::core::Core;
 use crate::{Batch, ShardId, StoredBatch};
 
@@ -127,5 +127,33 @@ fn returning_replica_without_room_for_the_old_and_the_new_values_rejoins() -> Ch
     let stored = world.stored(2, 0);
     assert_eq!((stored.end(), stored.resets), (150, 0));
     assert!(world.isr(0).contains(&2));
+    Ok(())
+}
+
+#[test]
+fn shard_that_waits_for_its_storage_holds_up_no_other() -> Checked {
+    let mut world = quiet(LIFETIME);
+    world.machine(1).disk.0.lock().unwritten = [(GROUP.0, 0)].into();
+    world.load = LOAD;
+    world.run(10_000)?;
+    world.load = 0;
+    world.await_shards("get clean", |world, number| {
+        number == 0 || world.is_clean(number)
+    })?;
+    assert!(!world.is_clean(0));
+    Ok(())
+}
+
+#[test]
+fn delayed_pass_takes_the_records_that_have_arrived_meanwhile() -> Checked {
+    let mut world = quiet("1h");
+    world.machine(1).disk.0.lock().unwritten = [(GROUP.0, 0)].into();
+    update(&mut world, 0..4)?;
+    world.run(4_000)?;
+    // These are too few to make a pass due.
+    update(&mut world, 0..4)?;
+    world.machine(1).disk.0.lock().unwritten.clear();
+    world.run(2_000)?;
+    assert_eq!(world.stored(1, 0).marks.basis, 8);
     Ok(())
 }

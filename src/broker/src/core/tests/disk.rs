@@ -134,6 +134,8 @@ pub(super) struct Platter {
     pub(super) lacks_compaction: bool,
     /// The shard, the offset and the value of each newly committed record, if the run takes them.
     pub(super) commits: Option<Vec<(u32, u64, bytes::Bytes)>>,
+    /// The shards whose records are not in their files yet, so that no rewrite can begin.
+    pub(super) unwritten: BTreeSet<Key>,
     /// The rewrite that each shard has started last.
     drafts: BTreeMap<Key, (u64, Arc<[Record]>)>,
     /// The number of reads of old records for which the core's thread has waited.
@@ -353,6 +355,14 @@ impl Log for Disk {
         })
     }
 
+    fn rewritable_end(&mut self, id: ShardId, _: u64) -> u64 {
+        if self.0.lock().unwritten.contains(&key(id)) {
+            0
+        } else {
+            u64::MAX
+        }
+    }
+
     fn start_rewrite(
         &mut self,
         id: ShardId,
@@ -366,7 +376,7 @@ impl Log for Disk {
             return Err(io::ErrorKind::StorageFull.into());
         }
         // Like a log whose records are not in their files yet.
-        if platter.unsynced.len() % 5 == 4 {
+        if platter.unsynced.len() % 5 == 4 || platter.unwritten.contains(&key(id)) {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         platter.drafts.insert(key(id), (offset, records));

@@ -96,6 +96,8 @@ pub struct FileLog {
     checkpoint: Option<Running>,
     /// A rewrite needs a checkpoint, however little was appended.
     is_checkpoint_wanted: bool,
+    /// No checkpoint that only rewrites need begins before this time.
+    rest_end: Option<Instant>,
     /// The rewrite that each shard has started last, until that is finished or void.
     drafts: HashMap<ShardId, Arc<Mutex<Draft>>>,
     /// A rewrite holds this lock for each write, because the next start assigns the numbers of its files again.
@@ -162,6 +164,7 @@ impl FileLog {
             deleter: wal.deleter(),
             splitter,
             is_checkpoint_wanted: false,
+            rest_end: None,
             drafts: HashMap::new(),
             is_closed: Arc::default(),
             has_compacted: has_compacted(&shards),
@@ -378,6 +381,14 @@ impl Log for FileLog {
         Ok(())
     }
 
+    fn rewritable_end(&mut self, shard: ShardId, end: u64) -> u64 {
+        self.poll_checkpoint();
+        let log = self.shards.get_mut(&shard);
+        let settled_end = log.map_or(u64::MAX, |log| log.settle_before(end));
+        self.is_checkpoint_wanted |= settled_end < end && self.checkpoint.is_none();
+        settled_end
+    }
+
     fn start_rewrite(
         &mut self,
         shard: ShardId,
@@ -419,7 +430,7 @@ impl Log for FileLog {
         // The records of stand-ins stay in memory until another checkpoint has written them.
         let is_due = self.wal.bytes() + written_once >= self.checkpoint_size()
             || !self.stand_ins.is_empty()
-            || self.is_checkpoint_wanted;
+            || self.is_checkpoint_wanted && self.rest_end.is_none_or(|end| end <= Instant::now());
         let begins_checkpoint = self.checkpoint.is_none() && is_due && self.wal.is_written();
         let changed = self.unstored_commits.drain();
         self.wal

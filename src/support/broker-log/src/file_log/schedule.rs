@@ -19,6 +19,10 @@ use super::{FileLog, has_compacted};
 const CHECKPOINT_SHARDS: u64 = 1_000;
 /// Records stay in memory for this long after their checkpoint, for the readers that are just behind.
 const LINGER: Duration = Duration::from_millis(500);
+/// A checkpoint that only rewrites need waits this long for each segment that the last one has synced. The rewrites of
+/// many shards thus share a checkpoint, which leaves the disk to the commits.
+const REST_PER_SEGMENT: Duration = Duration::from_millis(4);
+const REST_MAX: Duration = Duration::from_secs(2);
 /// While the write-ahead log grows through this range, counted in checkpoints, appends are admitted only as the running
 /// checkpoint advances. That bounds the memory.
 const ADMISSION_BRAKE: Range<f64> = 1.0..3.0;
@@ -105,6 +109,8 @@ impl FileLog {
             return;
         }
         self.release = Some(Instant::now() + LINGER);
+        let segments = checkpoint.chunks().count() as u32;
+        self.rest_end = Some(Instant::now() + REST_MAX.min(segments * REST_PER_SEGMENT));
         self.finish_checkpoint(&checkpoint);
     }
 

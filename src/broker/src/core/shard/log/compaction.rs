@@ -13,6 +13,9 @@ use crate::core::context::Context;
 use crate::{CompactionMarks, Error, ProducerTable, Record, ShardId, SyncJob};
 use mutants::mutant;
 
+/// Fewer uncleaned bytes than this begin no pass by their size.
+const UNCLEANED_BYTES_MIN: u64 = if cfg!(test) { 1_000 } else { 1 << 20 };
+
 /// A log's part in compaction.
 #[derive(Default)]
 pub(crate) struct Compaction {
@@ -31,6 +34,8 @@ pub(crate) struct Compaction {
     pub(crate) done: Goal,
     /// Since when a pass is due.
     pub(crate) due_since_ms: Option<u64>,
+    /// The size of the log at that time.
+    pub(crate) bytes_when_due: u64,
     /// When the last pass ended, and how long it took.
     pub(crate) last_pass: Option<(u64, u64)>,
     /// Why the last pass has failed, and when to try again.
@@ -296,6 +301,11 @@ impl ReplicaLog {
     /// About how many bytes of the log no pass has cleaned.
     pub(crate) fn uncleaned_bytes(&self, context: &Context) -> u64 {
         self.bytes(context).saturating_sub(self.clean_bytes())
+    }
+
+    /// How many uncleaned bytes make a pass due.
+    pub(crate) fn due_bytes(&self) -> u64 {
+        self.clean_bytes().max(UNCLEANED_BYTES_MIN)
     }
 
     /// Takes the deletion of `bytes` at the start of the log, which is where its clean records are.

@@ -54,6 +54,17 @@ impl ShardLog {
         (segment.end <= self.written_end()).then_some(segment)
     }
 
+    /// Closes the segment that has the record before `end`, and returns the end of the segments that are complete on
+    /// disk.
+    pub(in crate::file_log) fn settle_before(&mut self, end: u64) -> u64 {
+        if end > self.start {
+            self.settle_segment_of(end - 1);
+        }
+        let written_end = self.written_end();
+        let last = self.segments.before(written_end).checked_sub(1);
+        last.map_or(self.start, |index| self.segments[index].end)
+    }
+
     /// Lists the consecutive `segments` in place of all that they overlap. Returns those that are no longer needed.
     pub(in crate::file_log) fn replace(&mut self, segments: Vec<Segment>) -> Vec<Segment> {
         let (Some(first), Some(last)) = (segments.first(), segments.last()) else {

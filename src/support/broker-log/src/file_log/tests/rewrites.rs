@@ -1,11 +1,12 @@
 //! Rewrites on real files: the space and the segments that they leave, and corrupt records beside them.
 
 use std::fs;
+use std::time::Duration;
 
 use super::{ONE, edit, has_reported_loss, written};
 use crate::compaction::gap;
 use crate::file_log::{FileLog, SUBDIRECTORY, segment};
-use crate::{CompactionMarks, Directory, Log, Record, Retention};
+use crate::{CompactionMarks, Directory, Log, Record, Retention, ShardId};
 
 const VALUES: [&str; 6] = ["alpha", "bravo", "charlie", "delta", "echo", "foxtrot"];
 
@@ -61,6 +62,34 @@ fn rewrite_merges_segments_and_frees_their_files() {
     };
     assert_eq!(file.metadata().unwrap().len(), log.extent(ONE).bytes);
     assert_eq!(log.read(ONE, 0, 1_000).unwrap(), records);
+}
+
+#[test]
+fn rewrites_of_many_shards_share_one_checkpoint() {
+    let (_kept, directory) = written(&[]);
+    let mut log = FileLog::open(&directory).unwrap();
+    let shards = Vec::from_iter((0..20).map(|number| ShardId { group: 1, number }));
+    let generation = log.wal.generation;
+    for &shard in &shards {
+        log.append(shard, &[record(0), record(1)]).unwrap();
+        assert_eq!(log.rewritable_end(shard, 2), 0);
+    }
+    log.sync().unwrap();
+    let running = log.checkpoint.as_ref().unwrap();
+    running.checkpoint.wait_for(f64::INFINITY);
+    log.poll_checkpoint();
+    // The test may be slower than the rest after that checkpoint.
+    log.rest_end = log.rest_end.map(|end| end + Duration::from_hours(1));
+    for &shard in &shards {
+        assert_eq!(log.rewritable_end(shard, 2), 2);
+        log.append(shard, &[record(2)]).unwrap();
+        log.start_rewrite(shard, 0, [gap(0..1, 5, 0)].into())
+            .unwrap()()
+        .unwrap();
+        log.finish_rewrite(shard).unwrap();
+        log.sync().unwrap();
+    }
+    assert_eq!(log.wal.generation, generation + 1);
 }
 
 #[test]
