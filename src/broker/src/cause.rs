@@ -199,6 +199,8 @@ pub(crate) enum CompactionFault {
     Log(String),
     #[error("compaction is behind: a pass has been due for over ten minutes")]
     Behind,
+    #[error("compaction is behind: the log grows faster than it is cleaned")]
+    Outgrown,
 }
 
 impl CompactionFault {
@@ -216,7 +218,9 @@ impl CompactionFault {
             CompactionFault::Hangs => "check its compactor and its disk",
             CompactionFault::DiskFull => "free 64 MiB on its disk",
             CompactionFault::Log(_) => "check its disk",
-            CompactionFault::Behind => "slow the producers, or add brokers or faster disks",
+            CompactionFault::Behind | CompactionFault::Outgrown => {
+                "slow the producers, or add brokers or faster disks"
+            }
         }
     }
 }

@@ -113,6 +113,7 @@ pub(crate) struct Pass {
     piece: Piece,
     first_tombstone: Option<u64>,
     kept_bytes: u64,
+    mapped_bytes: u64,
 }
 
 fn malformed(batch: &StoredBatch, cause: &str) -> io::Error {
@@ -155,6 +156,7 @@ impl Pass {
             piece: Piece::default(),
             first_tombstone: None,
             kept_bytes: 0,
+            mapped_bytes: 0,
         }
     }
 
@@ -166,6 +168,11 @@ impl Pass {
     /// The end of the records whose keys the pass has seen.
     pub(crate) fn mapped_end(&self) -> u64 {
         self.last_mapped.end
+    }
+
+    /// The size of the records that the pass has mapped, less what it has freed.
+    pub(crate) fn mapped_bytes(&self) -> u64 {
+        self.mapped_bytes
     }
 
     /// What to do next in a log that begins at `start`.
@@ -271,6 +278,7 @@ impl Pass {
                 inserted.ok_or_else(|| malformed(&batch, "the keys are too large"))?;
             }
         }
+        self.mapped_bytes += record.bytes();
         // A pass that has mapped only one batch would clean nothing.
         if self.map.is_full() && offsets.start > self.first {
             self.phase = Phase::Mapped;
@@ -365,6 +373,7 @@ impl Pass {
     pub(crate) fn end_piece(&mut self) -> u64 {
         let freed = self.piece.replaced_bytes.saturating_sub(self.piece.bytes);
         self.kept_bytes += self.piece.bytes;
+        self.mapped_bytes = self.mapped_bytes.saturating_sub(freed);
         self.begin_piece();
         freed
     }

@@ -2,6 +2,7 @@
 //! code or writes is a job for another thread.
 
 mod queue;
+mod trend;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
@@ -9,6 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use self::queue::Queue;
+use self::trend::Trend;
 use super::Core;
 use super::context::Context;
 use super::event::Event;
@@ -70,6 +72,7 @@ impl Cleaning {
 pub(super) struct Cleaner {
     running: Option<Running>,
     due: Queue,
+    trend: Trend,
     /// The shards with a job that has not come back, which get no other.
     busy: BTreeSet<Key>,
     queued: Option<Cleaning>,
@@ -83,6 +86,8 @@ struct Running {
     began_ms: u64,
     /// When the last step ended.
     advanced_ms: u64,
+    /// The pass's [mapped bytes](Pass::mapped_bytes) after that step.
+    mapped_bytes: u64,
     /// The pass, while it waits for the log to take a rewrite.
     waiting: Option<Box<Pass>>,
 }
@@ -141,6 +146,37 @@ impl Cleaner {
         self.begin(replicas, context);
     }
 
+    /// Measures the [backlog](trend). If that grows, one replica reports it: the in-sync one with the largest part.
+    pub(super) fn watch_backlog(
+        &mut self,
+        replicas: &mut BTreeMap<Key, Replica>,
+        context: &Context,
+    ) {
+        let (mut total_bytes, mut wait_ms, mut largest) = (0, 0, None);
+        for (shard, replica) in replicas.iter_mut() {
+            replica.log.compaction.is_outgrowing = false;
+            let log = &replica.log;
+            // A replica that is still catching up cannot be cleaned yet.
+            let target = log.compaction.target;
+            if !replica.is_assigned() || target.is_none_or(|target| target > log.committed()) {
+                continue;
+            }
+            let running = self.running.as_ref().filter(|own| own.shard == *shard);
+            let excused_bytes = log.due_bytes() + running.map_or(0, |own| own.mapped_bytes);
+            let bytes = log.uncleaned_bytes(context).saturating_sub(excused_bytes);
+            total_bytes += bytes;
+            wait_ms = replica.compaction_wait_ms(context).max(wait_ms);
+            if replica.assignment.is_in_isr(context.me.node) {
+                largest = Some((bytes, *shard)).max(largest);
+            }
+        }
+        if self.trend.record(context.now_ms, total_bytes, wait_ms)
+            && let Some(replica) = largest.and_then(|(_, shard)| replicas.get_mut(&shard))
+        {
+            replica.log.compaction.is_outgrowing = true;
+        }
+    }
+
     /// Begins the next pass that is due, unless one is running.
     fn begin(&mut self, replicas: &mut BTreeMap<Key, Replica>, context: &mut Context) {
         if self.running.is_some() || self.busy.len() >= STUCK_JOBS_MAX {
@@ -160,6 +196,7 @@ impl Cleaner {
             generation: log.generation(),
             began_ms: context.now_ms,
             advanced_ms: context.now_ms,
+            mapped_bytes: 0,
             waiting: None,
         });
         self.advance(pass.into(), None, replicas, context);
@@ -176,6 +213,7 @@ impl Cleaner {
         let Some(running) = &mut self.running else {
             return;
         };
+        running.mapped_bytes = pass.mapped_bytes();
         let replica = replicas.get_mut(&running.shard).filter(|replica| {
             may_clean(replica, running.goal) && replica.log.generation() == running.generation
         });

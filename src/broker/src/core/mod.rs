@@ -223,6 +223,7 @@ impl Core {
             replica.expire(time_ms, confirmed_ms, context);
             replica.plan_compaction(&self.settings, time_ms, confirmed_ms, context);
         }
+        self.cleaner.watch_backlog(&mut self.replicas, context);
     }
 
     /// Takes what the driver has to do.

@@ -93,6 +93,9 @@ impl Replica {
         (excluded.map(CompactionFault::Excluded))
             .or_else(|| compaction.obstacle.clone())
             .or_else(|| compaction.failure.clone().map(|(fault, _)| fault))
+            .or(compaction
+                .is_outgrowing
+                .then_some(CompactionFault::Outgrown))
             .or(is_behind.then_some(CompactionFault::Behind))
     }
 

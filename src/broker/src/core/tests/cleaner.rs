@@ -157,3 +157,14 @@ fn delayed_pass_takes_the_records_that_have_arrived_meanwhile() -> Checked {
     assert_eq!(world.stored(1, 0).marks.basis, 8);
     Ok(())
 }
+
+#[test]
+fn log_that_grows_faster_than_it_is_cleaned_is_reported() -> Checked {
+    let mut world = quiet(LIFETIME);
+    world.machine(1).disk.0.lock().unwritten = [(GROUP.0, 0)].into();
+    (world.load, world.value_bytes) = (LOAD, 200);
+    world.run(40_000)?;
+    assert!(world.is_reported("/0, compaction is behind: the log grows faster"));
+    world.machine(1).disk.0.lock().unwritten.clear();
+    world.await_shards("keep up", |world, _| !world.is_reported("compaction"))
+}

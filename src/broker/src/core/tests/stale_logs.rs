@@ -118,7 +118,7 @@ impl World {
     }
 
     /// Whether any broker has this text in its status.
-    fn is_reported(&self, text: &str) -> bool {
+    pub(super) fn is_reported(&self, text: &str) -> bool {
         let processes = self.machines.values().flat_map(|machine| &machine.process);
         let mut statuses = processes.flat_map(|process| process.core.status().shards);
         statuses.any(|status| status.detail.contains(text))

@@ -36,6 +36,8 @@ pub(crate) struct Compaction {
     pub(crate) due_since_ms: Option<u64>,
     /// The size of the log at that time.
     pub(crate) bytes_when_due: u64,
+    /// Whether the broker's logs grow faster than they are cleaned, and this one is to report that.
+    pub(crate) is_outgrowing: bool,
     /// When the last pass ended, and how long it took.
     pub(crate) last_pass: Option<(u64, u64)>,
     /// Why the last pass has failed, and when to try again.
