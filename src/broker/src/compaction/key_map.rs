@@ -32,6 +32,11 @@ impl<S: BuildHasher> KeyMap<S> {
         self.entries.len() + SLOT_BYTES * self.table.len() >= BYTES_MAX
     }
 
+    /// The size of the keys with their offsets.
+    pub(super) fn bytes(&self) -> u64 {
+        self.entries.len() as u64
+    }
+
     fn find(&self, hash: u64, key: &[u8]) -> Option<usize> {
         let is_own = |position: &u32| key_at(&self.entries, *position) == key;
         self.table.find(hash, is_own).map(|found| *found as usize)
@@ -46,6 +51,17 @@ impl<S: BuildHasher> KeyMap<S> {
     pub(super) fn offsets(&self) -> impl Iterator<Item = u64> {
         let positions = self.table.iter().map(|position| *position as usize);
         positions.map(|position| (&self.entries[position..]).get_u64())
+    }
+
+    /// All keys in their order, each with its offset.
+    pub(super) fn sorted(&self) -> impl Iterator<Item = (&[u8], u64)> {
+        let entries = &self.entries[..];
+        let mut positions = Vec::from_iter(self.table.iter().copied());
+        positions.sort_unstable_by_key(|position| key_at(entries, *position));
+        positions.into_iter().map(move |position| {
+            let offset = (&entries[position as usize..]).get_u64();
+            (key_at(entries, position), offset)
+        })
     }
 
     /// Sets the offset of a key, even if the map is full. Returns `None` if the entries would exceed 4 GiB.

@@ -3,7 +3,9 @@
 
 mod key_map;
 mod pass;
+mod piece;
 mod runs;
+mod spill;
 #[cfg(test)]
 mod tests;
 
@@ -12,6 +14,9 @@ use std::io;
 use bytes::Bytes;
 
 pub(crate) use self::pass::{Next, Pass};
+#[cfg(test)]
+pub(crate) use self::spill::scratch_in_memory;
+pub(crate) use self::spill::{OpenScratch, Scratch};
 use crate::StoredBatch;
 
 /// Tells the library the keys of a shard's records. See [`Options::compactor`](crate::Options::compactor).

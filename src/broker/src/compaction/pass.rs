@@ -1,19 +1,23 @@
-//! One pass of the cleaner over a log, without I/O.
+//! One pass of the cleaner over a log, which it neither reads nor writes itself.
 //!
-//! The pass first *maps* the keys of the uncleaned records, up to its target or until the map is full. It then
-//! *filters* the log from its start, and hands out the result in pieces. The last batch that it has mapped is not
-//! filtered and does not count as clean, so the last batch of a log is never touched.
+//! The pass first *maps* the keys of the uncleaned records up to its target. It then *filters* the log from its start,
+//! and hands out the result in pieces. The last batch that it has mapped is not filtered and does not count as clean,
+//! so the last batch of a log is never touched.
+//!
+//! If the map gets full, the pass [spills](super::spill) the keys of the whole log. Without a scratch file, it ends its
+//! mapping there instead, and further passes take the rest.
 
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use broker_log::compaction::{clip_gaps, gap, is_gap, thinned, with_value};
-use bytes::Bytes;
+use broker_log::compaction::{clip_gaps, is_gap, thinned, with_value};
 use mutants::mutant;
 
 use super::key_map::KeyMap;
+use super::piece::Piece;
 use super::runs::{Run, Runs};
+use super::spill::{OpenScratch, Spill};
 use super::{Compactor, RecordKey};
 use crate::storage::{bytes_of, end_of, numbered};
 use crate::{CompactionMarks, Record, StoredBatch};
@@ -25,15 +29,13 @@ const READ_BYTES: usize = if cfg!(test) { 1_000 } else { 1 << 20 };
 const PIECE_BYTES: u64 = 4 * READ_BYTES as u64;
 /// A piece ends at this size in any case.
 const PIECE_BYTES_MAX: u64 = 6 * PIECE_BYTES;
-/// A piece also counts one byte for this many that it replaces, so that space is freed while the pass runs.
-const REPLACED_FACTOR: u64 = 16;
-/// The memory that a record takes besides its bytes.
-const RECORD_OVERHEAD_BYTES: u64 = 96;
 
 /// What a pass needs next.
 pub(crate) enum Next {
     /// About `bytes` of the records at `offsets`, for [`Pass::take`].
     Read { offsets: Range<u64>, bytes: usize },
+    /// A call of [`Pass::use_scratch`].
+    Scratch,
     /// The keys are mapped. Raise the log's marks with [`Pass::begin_filtering`].
     Mapped,
     /// Replace the records from this offset on, and call [`Pass::end_piece`].
@@ -42,55 +44,13 @@ pub(crate) enum Next {
     Finished,
 }
 
-/// The filtered records that no rewrite has taken yet.
-#[derive(Default)]
-struct Piece {
-    offset: u64,
-    records: Vec<Record>,
-    /// The records, once the piece is complete.
-    complete: Option<Arc<[Record]>>,
-    /// The gap that follows `records`, and may still grow.
-    open_gap: Option<Run>,
-    bytes: u64,
-    replaced_bytes: u64,
-    is_changed: bool,
-}
-
-impl Piece {
-    fn close_gap(&mut self) {
-        if let Some(open) = self.open_gap.take() {
-            let record = gap(open.offsets, open.epoch, open.time_ms);
-            self.bytes += record.bytes();
-            self.records.push(record);
-        }
-    }
-
-    fn keep(&mut self, mut record: Record) {
-        self.close_gap();
-        // The value would keep the whole buffer of its read in memory.
-        record.value = Bytes::copy_from_slice(&record.value);
-        self.bytes += record.bytes();
-        self.records.push(record);
-    }
-
-    /// Puts a gap in place of a run.
-    fn remove(&mut self, run: Run) {
-        if !self.open_gap.as_mut().is_some_and(|open| open.merge(&run)) {
-            self.close_gap();
-            self.open_gap = Some(run);
-        }
-    }
-
-    fn weight(&self) -> u64 {
-        self.bytes
-            + RECORD_OVERHEAD_BYTES * self.records.len() as u64
-            + self.replaced_bytes / REPLACED_FACTOR
-    }
-}
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Mapping,
+    /// The map is full.
+    Spilling,
+    /// The spilled keys are merged.
+    Merging,
     Mapped,
     Filtering,
 }
@@ -99,7 +59,12 @@ pub(crate) struct Pass {
     phase: Phase,
     /// The offsets that this phase has yet to read.
     rest: Range<u64>,
+    /// The start of the log.
+    start: u64,
     map: KeyMap,
+    /// What opens a scratch file, and the size of the log, until the pass has tried that.
+    scratch: Option<(OpenScratch, u64)>,
+    spill: Option<Spill>,
     runs: Runs,
     /// The first offset that the pass has had to map.
     first: u64,
@@ -148,7 +113,10 @@ impl Pass {
             first: uncleaned.start,
             last_mapped: uncleaned.start..uncleaned.start,
             rest: uncleaned,
+            start: 0,
             map: KeyMap::default(),
+            scratch: None,
+            spill: None,
             runs: Runs::default(),
             last_epoch: 0,
             expired: marks.expired,
@@ -158,6 +126,11 @@ impl Pass {
             kept_bytes: 0,
             mapped_bytes: 0,
         }
+    }
+
+    /// Lets the pass spill the keys of a log of `log_bytes`.
+    pub(crate) fn allow_spill(&mut self, open: OpenScratch, log_bytes: u64) {
+        self.scratch = Some((open, log_bytes));
     }
 
     /// Makes the pieces as small as the log's files, for a disk that is short of room.
@@ -177,6 +150,7 @@ impl Pass {
 
     /// What to do next in a log that begins at `start`.
     pub(crate) fn next(&mut self, start: u64) -> Next {
+        self.start = start;
         if let Some(records) = &self.piece.complete {
             if self.piece.offset >= start {
                 return Next::Rewrite(self.piece.offset, Arc::clone(records));
@@ -196,14 +170,70 @@ impl Pass {
             self.rest.start = self.rest.start.max(start);
             self.begin_piece();
         }
+        let loaded = self.spill.as_ref().map(Spill::loaded);
+        let needs_part = loaded.is_some_and(|loaded| !loaded.contains(&self.rest.start));
         match self.phase {
-            Phase::Mapping | Phase::Filtering if !self.rest.is_empty() => Next::Read {
+            Phase::Filtering if self.rest.is_empty() => Next::Finished,
+            Phase::Filtering if needs_part => Next::Scratch,
+            Phase::Mapping if self.rest.is_empty() && self.spill.is_some() => Next::Scratch,
+            Phase::Mapping if self.rest.is_empty() => Next::Mapped,
+            Phase::Mapping | Phase::Filtering => Next::Read {
                 offsets: self.rest.clone(),
                 bytes: READ_BYTES,
             },
-            Phase::Mapping | Phase::Mapped => Next::Mapped,
-            Phase::Filtering => Next::Finished,
+            Phase::Spilling | Phase::Merging => Next::Scratch,
+            Phase::Mapped => Next::Mapped,
         }
+    }
+
+    /// Takes the step of a [`Next::Scratch`], which blocks.
+    pub(crate) fn use_scratch(&mut self) -> io::Result<()> {
+        let Some(spill) = &mut self.spill else {
+            self.begin_spill();
+            return Ok(());
+        };
+        match self.phase {
+            Phase::Mapping | Phase::Spilling => {
+                spill.add(&std::mem::take(&mut self.map), self.last_mapped.end)?;
+                self.phase = if self.rest.is_empty() {
+                    Phase::Merging
+                } else {
+                    Phase::Mapping
+                };
+            }
+            Phase::Merging => {
+                if spill.merge(|offset| self.runs.mark_needed(offset))? {
+                    self.end_mapping();
+                }
+            }
+            Phase::Mapped | Phase::Filtering => spill.load(self.rest.start)?,
+        }
+        Ok(())
+    }
+
+    /// Opens the scratch file when the map is full for the first time, or else ends the mapping.
+    fn begin_spill(&mut self) {
+        let scratch = self.scratch.take().and_then(|(open, log_bytes)| {
+            let maps = log_bytes.div_ceil(self.mapped_bytes.max(1));
+            open(self.map.bytes().saturating_mul(maps))
+        });
+        self.spill = scratch.map(Spill::new);
+        if self.spill.is_none() {
+            self.end_mapping();
+        } else if self.start < self.first {
+            // Only the merge can tell which clean records are replaced, so it needs their keys too, and those first.
+            (self.map, self.runs) = (KeyMap::default(), Runs::default());
+            (self.phase, self.mapped_bytes) = (Phase::Mapping, 0);
+            (self.rest.start, self.last_mapped) = (self.start, self.start..self.start);
+        }
+    }
+
+    fn end_mapping(&mut self) {
+        self.phase = Phase::Mapped;
+        for offset in self.map.offsets() {
+            self.runs.mark_needed(offset);
+        }
+        self.runs.drop_needed();
     }
 
     /// Takes the records of a [`Next::Read`]. This calls the application's code.
@@ -214,8 +244,9 @@ impl Pass {
     ) -> io::Result<()> {
         let is_short = bytes_of(&records) < READ_BYTES as u64;
         let first = self.rest.start;
+        let part_end = (self.spill.as_ref()).map_or(u64::MAX, |spill| spill.loaded().end);
         let end = match self.phase {
-            Phase::Filtering => self.rest.end.min(self.runs.next_start(first)),
+            Phase::Filtering => self.rest.end.min(self.runs.next_start(first)).min(part_end),
             _ => self.rest.end,
         };
         let wanted = numbered(first, &records).take_while(|(own, _)| own.start < end);
@@ -239,9 +270,11 @@ impl Pass {
                 self.map_record(offsets, record, compactor)?;
             }
         }
-        if self.phase == Phase::Mapped || self.rest.is_empty() {
-            self.phase = Phase::Mapped;
-            self.runs.drop_needed(self.map.offsets());
+        if self.phase == Phase::Spilling {
+            self.rest.start = self.last_mapped.end;
+        }
+        if self.rest.is_empty() && self.spill.is_none() {
+            self.end_mapping();
         }
         Ok(())
     }
@@ -267,10 +300,11 @@ impl Pass {
         record: &Record,
         compactor: &dyn Compactor,
     ) -> io::Result<()> {
+        let is_uncleaned = offsets.end > self.first;
         if !is_gap(record) {
             let batch = StoredBatch::of(offsets.start, record.clone());
             let keys = keys_of(compactor, &batch)?;
-            if !keys.is_empty() && keys.iter().all(|record| record.key.is_some()) {
+            if is_uncleaned && !keys.is_empty() && keys.iter().all(|record| record.key.is_some()) {
                 self.runs.push(Run::of(offsets.clone(), record));
             }
             for RecordKey { offset, key, .. } in keys {
@@ -278,10 +312,10 @@ impl Pass {
                 inserted.ok_or_else(|| malformed(&batch, "the keys are too large"))?;
             }
         }
-        self.mapped_bytes += record.bytes();
+        self.mapped_bytes += u64::from(is_uncleaned) * record.bytes();
         // A pass that has mapped only one batch would clean nothing.
-        if self.map.is_full() && offsets.start > self.first {
-            self.phase = Phase::Mapped;
+        if self.map.is_full() && (offsets.start > self.first || self.spill.is_some()) {
+            self.phase = Phase::Spilling;
         }
         (self.last_mapped, self.last_epoch) = (offsets, record.epoch);
         Ok(())
@@ -317,7 +351,11 @@ impl Pass {
             return true;
         };
         let has_expired = record.offset < self.expired || mutant!(DropsTombstonesAtOnce);
-        self.map.get(key) <= Some(record.offset) && !(record.is_tombstone && has_expired)
+        let is_last = match &self.spill {
+            Some(spill) => spill.is_last(record.offset),
+            None => self.map.get(key) <= Some(record.offset),
+        };
+        is_last && !(record.is_tombstone && has_expired)
     }
 
     fn filter_record(
@@ -351,7 +389,7 @@ impl Pass {
     fn complete_piece(&mut self) {
         if self.rest.is_empty() {
             // The map is large, and is freed here, away from the driver's thread.
-            self.map = KeyMap::default();
+            (self.map, self.spill) = (KeyMap::default(), None);
         }
         self.piece.close_gap();
         if self.piece.is_changed {
@@ -363,10 +401,7 @@ impl Pass {
     }
 
     fn begin_piece(&mut self) {
-        self.piece = Piece {
-            offset: self.rest.start,
-            ..Piece::default()
-        };
+        self.piece = Piece::at(self.rest.start);
     }
 
     /// Goes on after a [`Next::Rewrite`], and returns how many bytes that frees.

@@ -63,14 +63,16 @@ impl Runs {
         }
     }
 
-    /// Drops the runs that have one of the `needed` offsets.
-    pub(super) fn drop_needed(&mut self, needed: impl Iterator<Item = u64>) {
-        for offset in needed {
-            let index = self.0.partition_point(|run| run.offsets.end <= offset);
-            if let Some(run) = self.0.get_mut(index) {
-                run.is_needed |= run.offsets.contains(&offset);
-            }
+    /// Marks the run that has `offset` as needed, if there is one.
+    pub(super) fn mark_needed(&mut self, offset: u64) {
+        let index = self.0.partition_point(|run| run.offsets.end <= offset);
+        if let Some(run) = self.0.get_mut(index) {
+            run.is_needed |= run.offsets.contains(&offset);
         }
+    }
+
+    /// Drops the runs that are marked as needed.
+    pub(super) fn drop_needed(&mut self) {
         self.0.retain(|run| !run.is_needed);
     }
 

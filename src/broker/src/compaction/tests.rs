@@ -1,10 +1,11 @@
 //! A pass over batches of each kind, and over an application's mistakes. The simulation covers the rest.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Compactor, Next, Pass, RecordKey};
+use super::{Compactor, Next, Pass, RecordKey, Scratch, scratch_in_memory};
 use crate::batch::appended_at;
 use crate::storage::{end_of, numbered};
 use crate::{CompactionMarks, NewBatch, Record, StoredBatch};
@@ -66,10 +67,21 @@ fn log_of(batches: impl IntoIterator<Item = NewBatch>) -> Vec<Record> {
 
 fn clean(
     log: &mut Vec<Record>,
-    mut marks: CompactionMarks,
+    marks: CompactionMarks,
     compactor: Texts,
 ) -> io::Result<CompactionMarks> {
-    let mut pass = Pass::new(marks.clean..end_of(0, log), marks);
+    let pass = Pass::new(marks.clean..end_of(0, log), marks);
+    run(pass, log, marks, compactor, &mut 0)
+}
+
+/// Runs a pass to its end, and counts the records that it `reads`.
+fn run(
+    mut pass: Pass,
+    log: &mut Vec<Record>,
+    mut marks: CompactionMarks,
+    compactor: Texts,
+    reads: &mut usize,
+) -> io::Result<CompactionMarks> {
     let index = |log: &[Record], offset| {
         numbered(0, log)
             .filter(|(own, _)| own.end <= offset)
@@ -77,7 +89,9 @@ fn clean(
     };
     for _ in 0..10_000 {
         match pass.next(0) {
+            Next::Scratch => pass.use_scratch()?,
             Next::Read { offsets, .. } => {
+                *reads += 1;
                 pass.take(vec![log[index(log, offsets.start)].clone()], &compactor)?
             }
             Next::Mapped => match pass.begin_filtering(0, marks) {
@@ -148,6 +162,72 @@ fn more_keys_than_the_map_holds_take_several_passes() {
     }
     assert_eq!(shown(&log[..2]), "[0..200][200..201 200:key0]");
     assert_eq!(log.len(), 1 + KEYS);
+}
+
+/// A log that sets each of `keys` keys twice, in different orders.
+fn log_with_each_key_twice(keys: usize) -> Vec<Record> {
+    let numbers = (0..keys).chain((0..keys).map(|index| 7 * index % keys));
+    log_of(numbers.map(|number| NewBatch::new(&[format!("key{number}")])))
+}
+
+/// Runs passes with a scratch file until the log is clean, and returns how many records they have read.
+fn clean_with_scratch(log: &mut Vec<Record>, mut marks: CompactionMarks) -> usize {
+    let (end, mut reads) = (end_of(0, log), 0);
+    while marks.basis < end {
+        let mut pass = Pass::new(marks.clean..end, marks);
+        pass.allow_spill(scratch_in_memory(), 0);
+        marks = run(pass, log, marks, Texts::Right, &mut reads).unwrap();
+    }
+    reads
+}
+
+#[test]
+fn ten_times_the_keys_take_about_ten_times_the_reads() {
+    let [few, many] = [25, 250].map(|keys| {
+        let mut log = log_with_each_key_twice(keys);
+        let reads = clean_with_scratch(&mut log, CompactionMarks::default());
+        assert_eq!(shown(&log[..1]), format!("[0..{keys}]"));
+        assert_eq!(log[1..], log_with_each_key_twice(keys)[keys..]);
+        reads
+    });
+    assert!(many <= 11 * few, "{few} and {many} reads");
+}
+
+#[test]
+fn spilled_keys_replace_clean_records() {
+    const KEYS: usize = 100;
+    let mut log = log_with_each_key_twice(KEYS);
+    let marks = CompactionMarks::default();
+    let marks = clean(&mut log, marks, Texts::Right).unwrap();
+    assert!((1..KEYS as u64).contains(&marks.clean));
+    clean_with_scratch(&mut log, marks);
+    assert_eq!(shown(&log[..1]), "[0..100]");
+    assert_eq!(log[1..], log_with_each_key_twice(KEYS)[KEYS..]);
+}
+
+/// A scratch file that has lost what was written to it.
+struct Zeros;
+
+impl Scratch for Zeros {
+    fn append(&mut self, _: &[u8]) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn read(&self, _: u64, bytes: &mut [u8]) -> io::Result<()> {
+        bytes.fill(0);
+        Ok(())
+    }
+}
+
+#[test]
+fn corrupt_scratch_file_removes_nothing() {
+    let (mut log, marks) = (log_with_each_key_twice(100), CompactionMarks::default());
+    let mut pass = Pass::new(0..200, marks);
+    let open = |_: u64| Some(Box::new(Zeros) as Box<dyn Scratch>);
+    pass.allow_spill(Arc::new(open), 0);
+    let error = run(pass, &mut log, marks, Texts::Right, &mut 0).unwrap_err();
+    assert_eq!(error.to_string(), "the scratch file is corrupt");
+    assert_eq!(log, log_with_each_key_twice(100));
 }
 
 #[test]

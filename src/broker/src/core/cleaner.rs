@@ -19,7 +19,7 @@ use super::message::GapSupport;
 use super::replica::Replica;
 use super::shard::log::{Goal, ReplicaLog};
 use crate::cause::CompactionFault;
-use crate::compaction::{Next, Pass};
+use crate::compaction::{Next, OpenScratch, Pass};
 use crate::storage::{NO_RECORD, is_full};
 use crate::{Compactor, ReadJob};
 
@@ -73,6 +73,7 @@ pub(super) struct Cleaner {
     running: Option<Running>,
     due: Queue,
     trend: Trend,
+    open_scratch: Option<OpenScratch>,
     /// The shards with a job that has not come back, which get no other.
     busy: BTreeSet<Key>,
     queued: Option<Cleaning>,
@@ -189,6 +190,12 @@ impl Cleaner {
         let mut pass = Pass::new(log.marks().clean.max(log.start())..goal.target, log.marks());
         if matches!(log.compaction.failure, Some((CompactionFault::DiskFull, _))) {
             pass.save_room();
+        }
+        // The scratch file may be why the last pass has failed.
+        if let Some(open) = &self.open_scratch
+            && log.compaction.failure.is_none()
+        {
+            pass.allow_spill(Arc::clone(open), log.bytes(context));
         }
         self.running = Some(Running {
             shard,
@@ -319,6 +326,10 @@ fn next_work(
                 read(pass, offset, job, &compactor)
             })))
         }
+        Next::Scratch => Ok(Some(Box::new(|pass| match pass.use_scratch() {
+            Ok(()) => Outcome::Took,
+            Err(error) => Outcome::Failed(log_fault(&error)),
+        }))),
         Next::Mapped => {
             // The records that are left to map may have expired.
             let mapped_end = pass.mapped_end().max(log.start());
@@ -360,6 +371,11 @@ impl Core {
     /// Like [`Options::compactor`](crate::Options::compactor). The driver then runs [`Core::take_cleaning`].
     pub(crate) fn set_compactor(&mut self, compactor: Arc<dyn Compactor>) {
         self.context.compactor = Some(compactor);
+    }
+
+    /// Lets passes spill the keys that do not fit in their memory.
+    pub(crate) fn set_scratch(&mut self, open: OpenScratch) {
+        self.cleaner.open_scratch = Some(open);
     }
 
     /// Takes the next step of the cleaner, if any. Pass its result to [`Core::finish_cleaning`].

@@ -325,6 +325,10 @@ impl World {
         if self.compactions.is_active && has_runtime {
             let compactor = self.compactions.compactors.entry(node).or_default();
             core.set_compactor(std::sync::Arc::new(compactor.clone()));
+            // The other brokers need several passes for a log with many keys.
+            if node.is_multiple_of(2) {
+                core.set_scratch(crate::compaction::scratch_in_memory());
+            }
         }
         if self.outages.serves_on {
             core.serve_without_center();

@@ -10,6 +10,7 @@ pub(super) mod lost_groups;
 pub(super) mod machines;
 pub(super) mod meters;
 pub(super) mod outage;
+pub(super) mod scratch;
 pub(super) mod settings;
 pub(super) mod state;
 pub(super) mod tasks;

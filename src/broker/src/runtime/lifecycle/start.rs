@@ -26,7 +26,7 @@ use crate::runtime::api::requests::Requests;
 use crate::runtime::api::{Broker, Handle, membership};
 use crate::runtime::driver::calls::Calls;
 use crate::runtime::driver::tasks::Inputs;
-use crate::runtime::driver::{Driver, DriverOptions, settings};
+use crate::runtime::driver::{Driver, DriverOptions, scratch, settings};
 use crate::runtime::log_target;
 use crate::runtime::transport::beats::Beats;
 use crate::runtime::transport::crashes;
@@ -103,6 +103,7 @@ impl Broker {
             core.set_version(options.version);
             if let Some(compactor) = compactor {
                 core.set_compactor(compactor);
+                core.set_scratch(scratch::opener(opened.path()));
             }
             if options.unknown_producers == UnknownProducers::Accept {
                 core.accept_unknown_producers();
