@@ -33,6 +33,8 @@ async fn setting_without_an_effect_is_refused_unless_the_program_reads_it() -> R
         ("retension=7d", "did you mean retention?"),
         ("retention=10G", "write 10GiB"),
         ("compaction=true", "compaction=1d"),
+        ("compaction.min_lag=60", "such as 90m"),
+        ("compaction.min-lag=1h", "did you mean compaction.min_lag?"),
         ("min_isr=2", "--min-isr"),
     ] {
         is_refused(&ctl, &format!("group settings orders {setting}"), remedy)?;

@@ -177,6 +177,8 @@ impl HiddenData {
 pub(crate) enum CompactionFault {
     #[error("nothing is compacted, because it cannot read the setting compaction={0:?}")]
     Malformed(String),
+    #[error("nothing is compacted, because it cannot read the setting {0}={1:?}")]
+    MalformedLag(&'static str, String),
     #[error("nothing is compacted, because the group is elastic or has a state machine")]
     UnfitGroup,
     #[error("nothing is compacted, because broker {0} cannot compact")]
@@ -207,6 +209,7 @@ impl CompactionFault {
     pub(crate) fn remedy(&self) -> &'static str {
         match self {
             CompactionFault::Malformed(_) => conventions::compaction::SUGGESTION,
+            CompactionFault::MalformedLag(..) => conventions::compaction::LAG_SUGGESTION,
             CompactionFault::UnfitGroup => "remove the setting with `placement-ctl group settings`",
             CompactionFault::Unsupported(_) | CompactionFault::Excluded(_) => {
                 "give it version 0.8.0, a compactor, and a log that supports compaction"

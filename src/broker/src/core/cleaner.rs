@@ -164,7 +164,7 @@ impl Cleaner {
             }
             let running = self.running.as_ref().filter(|own| own.shard == *shard);
             let excused_bytes = log.due_bytes() + running.map_or(0, |own| own.mapped_bytes);
-            let bytes = log.uncleaned_bytes(context).saturating_sub(excused_bytes);
+            let bytes = log.cleanable_bytes(context).saturating_sub(excused_bytes);
             total_bytes += bytes;
             wait_ms = replica.compaction_wait_ms(context).max(wait_ms);
             if replica.assignment.is_in_isr(context.me.node) {

@@ -87,6 +87,11 @@ pub(crate) enum Warning {
         group: String,
         outdated: String,
     },
+    /// A restore of the center has brought back a shorter least lag, or none.
+    OutdatedLag {
+        group: String,
+        in_effect: String,
+    },
 }
 
 impl Condition {
@@ -160,6 +165,11 @@ impl Warning {
             Warning::OutdatedCompaction { group, outdated } => {
                 format!("group {group} has its older compaction={outdated} again, which it ignores")
             }
+            Warning::OutdatedLag { group, in_effect } => {
+                format!(
+                    "group {group} has lost its compaction.min_lag={in_effect}, to which it still keeps"
+                )
+            }
         }
     }
 
@@ -176,6 +186,7 @@ impl Warning {
             Warning::OutdatedRetention { .. } | Warning::OutdatedCompaction { .. } => {
                 "change or remove that value with `placement-ctl group settings`"
             }
+            Warning::OutdatedLag { .. } => "set that lag again with `placement-ctl group settings`",
             Warning::WrongClock(_) => "synchronize the clocks of both machines",
             Warning::LostRecords(_) => {
                 "restore that file, or let them expire; never restore a shorter copy"

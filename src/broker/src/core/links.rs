@@ -97,6 +97,9 @@ impl Core {
                 update.compaction_setting = self
                     .settings
                     .override_of(Setting::Compaction, update.shard.group);
+                update.least_lag = self
+                    .settings
+                    .override_of(Setting::LeastLag, update.shard.group);
                 bytes += entry_bytes(&update.records);
                 bytes += update
                     .producers
@@ -187,6 +190,7 @@ impl Core {
                 update.shard,
                 update.compaction_setting.take(),
             );
+            self.adopt_setting(Setting::LeastLag, update.shard, update.least_lag.take());
             if let Some(replica) = self.replicas.get_mut(&key(update.shard)) {
                 replica.receive_update(from, update, &mut self.context);
             }

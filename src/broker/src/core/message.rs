@@ -248,6 +248,9 @@ pub(crate) struct Update {
     /// The leader's value of the setting `compaction`, if that is not the center's.
     #[prost(message, optional, boxed, tag = "19")]
     pub(super) compaction_setting: Option<Box<RetentionSetting>>,
+    /// The leader's least lag, if that is not the center's.
+    #[prost(message, optional, boxed, tag = "20")]
+    pub(super) least_lag: Option<Box<RetentionSetting>>,
 }
 
 /// What a leader says about the compaction of its shard.
@@ -259,9 +262,12 @@ pub(crate) struct CompactionOrder {
     /// The offset up to which the follower is to clean its log; absent if it is to run no pass.
     #[prost(uint64, optional, tag = "2")]
     pub(super) target: Option<u64>,
+    /// The offset beyond which no pass may go; absent if a pass may take all committed records.
+    #[prost(uint64, optional, tag = "3")]
+    pub(super) limit: Option<u64>,
 }
 
-/// The retention of one group, or the lifetime of its tombstones. Brokers also store this message.
+/// The retention of one group, the lifetime of its tombstones, or its least lag. Brokers also store this message.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RetentionSetting {
     /// The value in effect; empty if there is none.

@@ -2,7 +2,7 @@
 //! the broker library. Other brokers may read them, so `placement-ctl` and the console then show these sentences as
 //! warnings.
 
-use conventions::compaction::{self, COMPACTION};
+use conventions::compaction::{self, COMPACTION, MIN_LAG};
 use conventions::retention::{self, Limit, RETENTION};
 
 /// A name counts as misspelled if at most one in this many characters differs.
@@ -10,7 +10,7 @@ const EDITS_SHARE: usize = 3;
 
 /// The names of Kafka's configs, and what has their effect here. The Kafka example does not read these names either: it
 /// translates what its clients send, and stores the rest behind the prefix `kafka.`.
-const KAFKA_CONFIGS: [(&[&str], &str); 13] = [
+const KAFKA_CONFIGS: [(&[&str], &str); 14] = [
     (
         &["min.insync.replicas"],
         "set the min ISR of the policy, as with `group update --min-isr 2`",
@@ -44,11 +44,11 @@ const KAFKA_CONFIGS: [(&[&str], &str); 13] = [
         "set compaction to the tombstones' lifetime, such as compaction=1d",
     ),
     (
-        &[
-            "min.compaction.lag.ms",
-            "max.compaction.lag.ms",
-            "min.cleanable.dirty.ratio",
-        ],
+        &["min.compaction.lag.ms"],
+        "set compaction.min_lag to a time, such as compaction.min_lag=1h",
+    ),
+    (
+        &["max.compaction.lag.ms", "min.cleanable.dirty.ratio"],
         "the setting compaction turns the cleaner on, which chooses its own times",
     ),
     (
@@ -124,6 +124,7 @@ pub fn ignored<'a>(
         let sentence = match name.as_str() {
             RETENTION => check_retention(text),
             COMPACTION => check_compaction(text),
+            MIN_LAG => check_lag(name, text),
             _ => check_kafka_name(name)
                 .or_else(|| check_policy_name(name))
                 .or_else(|| check_spelling(name, has_retention)),
@@ -149,8 +150,8 @@ pub fn keeps_nothing(text: &str) -> bool {
 
 fn misspelled(name: &str) -> Option<&'static str> {
     let edits_max = name.chars().count().div_ceil(EDITS_SHARE);
-    let edits =
-        [RETENTION, COMPACTION].map(|known| (strsim::damerau_levenshtein(name, known), known));
+    let edits = [RETENTION, COMPACTION, MIN_LAG]
+        .map(|known| (strsim::damerau_levenshtein(name, known), known));
     let (edits, known) = edits.into_iter().min()?;
     (edits <= edits_max).then_some(known)
 }
@@ -188,5 +189,12 @@ fn check_compaction(text: &str) -> Option<String> {
     compaction::lifetime_ms(text).is_none().then(|| {
         let remedy = compaction::SUGGESTION;
         format!("the broker library ignores compaction={text}; {remedy}")
+    })
+}
+
+fn check_lag(name: &str, text: &str) -> Option<String> {
+    compaction::lag_ms(text).is_none().then(|| {
+        let remedy = compaction::LAG_SUGGESTION;
+        format!("the broker library cannot read {name}={text}, and compacts nothing; {remedy}")
     })
 }

@@ -339,6 +339,13 @@ pub trait Log: Send + 'static {
         Err(ErrorKind::Unsupported.into())
     }
 
+    /// The last records of a shard whose times are at least `oldest_ms`, as far as they take at most `bytes_max`. Some
+    /// older ones may be among them. It is called every second for a compacted shard with a least lag, so serve it from
+    /// memory. With `None`, the age of a record counts from the broker's start at the earliest.
+    fn recent(&mut self, _shard: ShardId, _oldest_ms: u64, _bytes_max: u64) -> Option<Extent> {
+        None
+    }
+
     /// The offset up to which [`Log::start_rewrite`] would not be put off now. If that is below `end`, the log gets
     /// ready for rewrites up to there, and the broker cleans other shards, syncs the log and calls again. This method
     /// is called often, so serve it from memory.

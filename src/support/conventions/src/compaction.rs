@@ -1,4 +1,4 @@
-//! The group setting `compaction`, as the broker library reads it.
+//! The group setting `compaction` and its lags, as the broker library reads them.
 
 use crate::retention::Limit;
 
@@ -6,6 +6,15 @@ use crate::retention::Limit;
 pub const COMPACTION: &str = "compaction";
 /// The remedy for a value that [`lifetime_ms`] refuses.
 pub const SUGGESTION: &str = "write the tombstones' lifetime, such as compaction=1d";
+/// The name of the setting with the *least lag*: the time for which compaction leaves every record as it is.
+pub const MIN_LAG: &str = "compaction.min_lag";
+/// The remedy for a value that [`lag_ms`] refuses.
+pub const LAG_SUGGESTION: &str = "write a time with its unit, such as 90m or 1d";
+
+/// The lag that a value gives, if it is valid.
+pub fn lag_ms(text: &str) -> Option<u64> {
+    lifetime_ms(text)
+}
 
 /// The lifetime of tombstones that a value gives, if it is valid. Like a retention, it needs a unit.
 pub fn lifetime_ms(text: &str) -> Option<u64> {

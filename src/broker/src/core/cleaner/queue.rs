@@ -79,7 +79,7 @@ impl Queue {
 
         let (index, replica, mut goal, rewritable_end) = first_ready?;
         if replica.has_outgrown_target(context) {
-            goal.target = replica.log.committed();
+            goal.target = replica.log.cleanable_end();
         }
         goal.target = goal.target.min(rewritable_end);
         // The storage has to stay ready up to the final target.

@@ -101,6 +101,7 @@ impl Following<'_> {
         }
         self.log.follow_horizon(order.marks, self.context);
         self.log.compaction.target = order.target;
+        self.log.compaction.limit = order.limit;
         let mut committed = update.committed;
         if records.is_empty() || self.log.write(&records, self.context).is_ok() {
             self.traffic.bytes_in += bytes_of(&records);

@@ -79,11 +79,19 @@ impl Leading<'_> {
     /// The compaction order for an update to `node`; `None` if compaction has never concerned either log.
     pub(super) fn compaction_order(&self, node: u32) -> Option<Box<CompactionOrder>> {
         let (marks, target) = (self.log.marks(), self.log.compaction.target);
+        let limit = self.log.compaction.limit;
         let has_marks = |progress: &Progress| progress.position.marks.is_some();
         (target.is_some()
             || marks.if_set().is_some()
             || self.leader.follower(node).is_some_and(has_marks))
-        .then(|| CompactionOrder { marks, target }.into())
+        .then(|| {
+            CompactionOrder {
+                marks,
+                target,
+                limit,
+            }
+            .into()
+        })
     }
 
     /// Names a target if a pass is due, and moves the horizon. `time_ms` and `confirmed_ms` are the Unix times by which
@@ -98,9 +106,10 @@ impl Leading<'_> {
             .max(marks.basis)
             .min(committed);
         self.log.compaction.target = Some(target);
-        if self.log.due_goal().is_none() && committed > target.max(marks.basis) {
-            let uncleaned_bytes = self.log.uncleaned_bytes(self.context);
-            let is_large = uncleaned_bytes >= self.log.due_bytes();
+        self.log.compaction.limit = self.log.recent_start();
+        let cleanable_end = self.log.cleanable_end();
+        if self.log.due_goal().is_none() && cleanable_end > target.max(marks.basis) {
+            let is_large = self.log.cleanable_bytes(self.context) >= self.log.due_bytes();
             // The uncleaned records of a quiet shard may have tombstones.
             let now_ms = self.context.now_ms;
             let is_old = match self.log.compaction.last_pass {
@@ -111,7 +120,7 @@ impl Leading<'_> {
                 None => now_ms.max(time_ms.saturating_sub(marks.horizon_ms)) >= lifetime_ms,
             };
             if is_large || is_old || self.needs_room(target) {
-                self.log.compaction.target = Some(committed);
+                self.log.compaction.target = Some(cleanable_end);
             }
         }
         self.move_horizon(lifetime_ms, time_ms, confirmed_ms);

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use conventions::compaction::COMPACTION;
+use conventions::compaction::{COMPACTION, MIN_LAG, lag_ms};
 use conventions::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
@@ -30,6 +30,9 @@ pub(crate) struct Settings {
     /// Whether each broker can compact, as it has last said.
     #[prost(btree_map = "uint32, bool", tag = "6")]
     pub(crate) compacts: BTreeMap<u32, bool>,
+    /// The least lag of each group that has one. A shorter one removes more.
+    #[prost(btree_map = "uint32, message", tag = "7")]
+    least_lags: BTreeMap<u32, RetentionSetting>,
 }
 
 /// A setting of a group by which records are removed.
@@ -37,6 +40,7 @@ pub(crate) struct Settings {
 pub(crate) enum Setting {
     Retention,
     Compaction,
+    LeastLag,
 }
 
 fn may_delete_more(offered: &str, current: &str) -> bool {
@@ -46,11 +50,15 @@ fn may_delete_more(offered: &str, current: &str) -> bool {
     is_lower(offered.age_ms, current.age_ms) || is_lower(offered.bytes, current.bytes)
 }
 
+fn is_shorter_lag(offered: &str, current: &str) -> bool {
+    lag_ms(offered).unwrap_or(0) < lag_ms(current).unwrap_or(0)
+}
+
 impl RetentionSetting {
-    /// Takes the center's value, unless that is older than the one in effect and may delete more.
-    fn offer(&mut self, value: &str, version: u64) {
+    /// Takes the center's value, unless that is older than the one in effect and `removes_more` than it.
+    fn offer(&mut self, value: &str, version: u64, removes_more: fn(&str, &str) -> bool) {
         let is_older = version < self.version || self.outdated.as_deref() == Some(value);
-        self.outdated = (is_older && may_delete_more(value, &self.value)).then(|| value.to_owned());
+        self.outdated = (is_older && removes_more(value, &self.value)).then(|| value.to_owned());
         if self.outdated.is_none() && (self.value != value || self.version == 0) {
             self.value = value.to_owned();
             self.version = version;
@@ -78,9 +86,10 @@ impl Settings {
                 values
                     .entry(*id)
                     .or_default()
-                    .offer(value, settings.version);
+                    .offer(value, settings.version, may_delete_more);
             }
         }
+        self.update_lags(layout);
         let retention = self.groups.iter().find_map(|(id, setting)| {
             Some(Warning::OutdatedRetention {
                 outdated: setting.outdated.clone()?,
@@ -88,14 +97,32 @@ impl Settings {
                 in_effect: setting.value.clone(),
             })
         });
-        retention.or_else(|| {
-            self.compactions.iter().find_map(|(id, setting)| {
-                Some(Warning::OutdatedCompaction {
-                    outdated: setting.outdated.clone()?,
-                    group: layout.groups.get(id)?.name.clone(),
-                })
+        let compaction = self.compactions.iter().find_map(|(id, setting)| {
+            Some(Warning::OutdatedCompaction {
+                outdated: setting.outdated.clone()?,
+                group: layout.groups.get(id)?.name.clone(),
             })
-        })
+        });
+        let lag = self.least_lags.iter().find_map(|(id, setting)| {
+            setting.outdated.as_ref()?;
+            Some(Warning::OutdatedLag {
+                group: layout.groups.get(id)?.name.clone(),
+                in_effect: setting.value.clone(),
+            })
+        });
+        retention.or(compaction).or(lag)
+    }
+
+    fn update_lags(&mut self, layout: &Layout) {
+        let mut earlier = std::mem::take(&mut self.least_lags);
+        for (id, settings) in &layout.settings {
+            let mut least = earlier.remove(id).unwrap_or_default();
+            let value = settings.values.get(MIN_LAG).map_or("", String::as_str);
+            least.offer(value, settings.version, is_shorter_lag);
+            if !least.value.is_empty() {
+                self.least_lags.insert(*id, least);
+            }
+        }
     }
 
     /// The value that this broker applies to a group in place of the center's outdated one, if any.
@@ -107,6 +134,7 @@ impl Settings {
         let own = match setting {
             Setting::Retention => self.groups.get(&group)?,
             Setting::Compaction => self.compactions.get(&group)?,
+            Setting::LeastLag => self.least_lags.get(&group)?,
         };
         own.outdated.as_ref().map(|_| own.clone().into())
     }
@@ -122,6 +150,8 @@ impl Settings {
         let own = match setting {
             Setting::Retention => self.groups.get_mut(&group),
             Setting::Compaction => self.compactions.get_mut(&group),
+            // The restored group may have no least lag, and then has no entry.
+            Setting::LeastLag => Some(self.least_lags.entry(group).or_default()),
         };
         own.filter(|own| leaders.outdated.as_ref() == Some(&own.value))
             .map(|own| *own = leaders)
@@ -133,6 +163,12 @@ impl Settings {
         self.compactions
             .get(&group)
             .map_or("", |setting| &setting.value)
+    }
+
+    /// The value of the least lag in effect for a group, if it has one.
+    pub(crate) fn least_lag(&self, group: u32) -> Option<&str> {
+        let value = self.least_lags.get(&group)?.value.as_str();
+        (!value.is_empty()).then_some(value)
     }
 
     /// The retention in effect for a group, and its version.
@@ -157,14 +193,50 @@ mod tests {
             ("1h", "", ""),
         ] {
             let mut setting = RetentionSetting::default();
-            setting.offer(newer, 20);
+            setting.offer(newer, 20, may_delete_more);
             // The second version comes from a change of another setting.
             for version in [10, 30] {
-                setting.offer(restored, version);
+                setting.offer(restored, version, may_delete_more);
                 assert_eq!(setting.value, in_effect);
             }
-            setting.offer("60m", 40);
+            setting.offer("60m", 40, may_delete_more);
             assert_eq!((&*setting.value, setting.outdated), ("60m", None));
+        }
+    }
+
+    #[test]
+    fn restored_least_lag_counts_only_if_it_is_no_shorter() {
+        for (newer, restored, in_effect) in
+            [("1h", "", "1h"), ("1h", "1s", "1h"), ("1h", "1d", "1d")]
+        {
+            let mut setting = RetentionSetting::default();
+            setting.offer(newer, 20, is_shorter_lag);
+            setting.offer(restored, 10, is_shorter_lag);
+            assert_eq!(setting.value, in_effect);
+        }
+    }
+
+    #[test]
+    fn broker_that_joins_after_a_restore_takes_the_least_lag_of_its_leader() {
+        let layout = |lag: Option<&str>, version: u64| {
+            let mut layout = Layout::default();
+            let settings = layout.settings.entry(7).or_default();
+            settings.version = version;
+            let values = lag.map(|lag| (MIN_LAG.to_owned(), lag.to_owned()));
+            settings.values.extend(values);
+            layout
+        };
+        for restored in [None, Some("1s")] {
+            let (mut leader, mut joiner) = (Settings::default(), Settings::default());
+            leader.update_lags(&layout(Some("1h"), 20));
+            leader.update_lags(&layout(restored, 10));
+            joiner.update_lags(&layout(restored, 10));
+            assert_eq!(joiner.least_lag(7), restored);
+
+            let leaders = leader.override_of(Setting::LeastLag, 7).unwrap();
+            assert!(joiner.adopt_override(Setting::LeastLag, 7, *leaders));
+            joiner.update_lags(&layout(restored, 30));
+            assert_eq!(joiner.least_lag(7), Some("1h"));
         }
     }
 }

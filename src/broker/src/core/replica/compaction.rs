@@ -1,10 +1,13 @@
 //! Whether a replica's shard may be compacted, and what to report if it is not.
 
+use conventions::compaction::{MIN_LAG, lag_ms};
+
 use super::Replica;
 use crate::cause::CompactionFault;
 use crate::core::context::Context;
 use crate::core::message::GapSupport;
 use crate::core::node::settings::Settings;
+use crate::core::shard::log::Hold;
 
 /// A replica whose pass has been due for this long is reported as behind.
 const BEHIND_MS: u64 = 600_000;
@@ -38,6 +41,13 @@ impl Replica {
         // A live follower is heard within moments.
         let absent = unheard.filter(|node| self.leader().is_some() && !context.peer(*node).is_live);
         let obstacle = obstacle.or(absent.map(CompactionFault::Unheard));
+        let hold = if is_wanted {
+            self.hold()
+        } else {
+            Hold::default()
+        };
+        self.log
+            .measure_recent(hold, time_ms, confirmed_ms, context);
         if let Some(mut leading) = self.leading(context) {
             match lifetime_ms {
                 Some(lifetime_ms) => leading.direct_compaction(lifetime_ms, time_ms, confirmed_ms),
@@ -54,6 +64,14 @@ impl Replica {
         compaction.failure.take_if(|_| !is_due);
     }
 
+    /// Which records the least lag keeps from the cleaner.
+    fn hold(&self) -> Hold {
+        Hold {
+            lag_ms: self.log.compaction.least_lag_ms.unwrap_or(0),
+            bytes_max: u64::MAX,
+        }
+    }
+
     fn other_replicas(&self, context: &Context) -> impl Iterator<Item = u32> {
         let (shard, me) = (&self.assignment.shard, context.me.node);
         let all = shard.replicas.iter().chain(&shard.learners).copied();
@@ -65,6 +83,13 @@ impl Replica {
         if self.log.compaction.lifetime_ms.is_none() {
             let value = settings.compaction(id.group).to_owned();
             return Some(CompactionFault::Malformed(value));
+        }
+        let malformed = |name: &'static str, value: Option<&str>| {
+            let value = value.filter(|value| lag_ms(value).is_none())?;
+            Some(CompactionFault::MalformedLag(name, value.to_owned()))
+        };
+        if let Some(fault) = malformed(MIN_LAG, settings.least_lag(id.group)) {
+            return Some(fault);
         }
         if self.assignment.lineage.is_some() || self.machine.has_state(id, context) {
             return Some(CompactionFault::UnfitGroup);
@@ -103,7 +128,7 @@ impl Replica {
     /// clean, they would not be worth the further pass by which the other replicas follow.
     pub(crate) fn has_outgrown_target(&self, context: &Context) -> bool {
         self.compaction_wait_ms(context) >= DELAYED_MS
-            && self.log.uncleaned_bytes(context) >= 2 * self.log.clean_bytes()
+            && self.log.cleanable_bytes(context) >= 2 * self.log.clean_bytes()
     }
 
     /// Whether the cleaner should pause less in the replica's pass: the disk is full, or the pass is overdue, or half

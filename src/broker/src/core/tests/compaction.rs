@@ -155,9 +155,13 @@ impl World {
     }
 
     pub(super) fn set_compaction(&mut self, value: Option<&str>) {
+        self.change_setting("compaction", value);
+    }
+
+    pub(super) fn change_setting(&mut self, name: &str, value: Option<&str>) {
         self.center.apply(Command::UpdateGroup(GroupChange {
             group: GROUP,
-            settings: [("compaction".to_owned(), value.map(str::to_owned))].into(),
+            settings: [(name.to_owned(), value.map(str::to_owned))].into(),
             ..GroupChange::default()
         }));
     }

@@ -355,6 +355,25 @@ impl Log for Disk {
         })
     }
 
+    /// For one shard, the disk is like a log without this method.
+    fn recent(&mut self, id: ShardId, oldest_ms: u64, bytes_max: u64) -> Option<Extent> {
+        let platter = self.0.lock();
+        let stored = platter.visible.get(&key(id)).filter(|_| id.number != 2)?;
+        let mut recent = Extent::new(stored.end()..stored.end(), 0);
+        while recent.offsets.start > stored.start {
+            let start = stored.start_of(recent.offsets.start - 1).max(stored.start);
+            let indexes =
+                (start - stored.start) as usize..(recent.offsets.start - stored.start) as usize;
+            let entries = &stored.records[indexes];
+            if entries[0].time_ms < oldest_ms || recent.bytes + bytes_of(entries) > bytes_max {
+                break;
+            }
+            recent.offsets.start = start;
+            recent.bytes += bytes_of(entries);
+        }
+        Some(recent)
+    }
+
     fn rewritable_end(&mut self, id: ShardId, _: u64) -> u64 {
         if self.0.lock().unwritten.contains(&key(id)) {
             0

@@ -14,6 +14,7 @@ mod disk;
 mod elastic;
 mod episodes;
 mod faults;
+mod lags;
 mod layouts;
 mod outages;
 mod partitions;

@@ -381,6 +381,11 @@ impl Log for FileLog {
         Ok(())
     }
 
+    fn recent(&mut self, shard: ShardId, oldest_ms: u64, bytes_max: u64) -> Option<Extent> {
+        let log = self.shards.get_mut(&shard);
+        Some(log.map_or_else(Extent::default, |log| log.recent(oldest_ms, bytes_max)))
+    }
+
     fn rewritable_end(&mut self, shard: ShardId, end: u64) -> u64 {
         self.poll_checkpoint();
         let log = self.shards.get_mut(&shard);

@@ -28,6 +28,10 @@ pub(crate) struct Compaction {
     generation: u64,
     /// The tombstones' lifetime, if the group's settings turn compaction on.
     pub(crate) lifetime_ms: Option<u64>,
+    /// The least lag, if the group's settings have one.
+    pub(crate) least_lag_ms: Option<u64>,
+    /// The offset beyond which the leader allows no pass to go, if there is one.
+    pub(crate) limit: Option<u64>,
     /// The offset up to which the leader has the replicas clean their logs; `None` while it allows no pass.
     pub(crate) target: Option<u64>,
     /// The goal of the last pass.
@@ -288,9 +292,9 @@ impl ReplicaLog {
         // A log on a full disk reaches no later target until a pass has made room. That includes its basis: the first
         // records of a copy already replace the values that the log had before.
         let limit = if self.is_failing() {
-            self.committed
+            self.cleanable_end()
         } else {
-            u64::MAX
+            self.compaction.limit.unwrap_or(u64::MAX)
         };
         let goal = Goal {
             target: self.compaction.target?.max(marks.basis).min(limit),

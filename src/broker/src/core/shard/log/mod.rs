@@ -6,9 +6,11 @@
 //!
 //! A failing call of the storage is only recorded here. The replica's role reacts to the failure afterwards.
 
+mod ages;
 mod compaction;
 mod floor;
 mod reads;
+mod recent;
 mod repair;
 mod retention;
 mod staging;
@@ -19,6 +21,8 @@ use std::sync::Arc;
 use self::compaction::Compaction;
 pub(crate) use self::compaction::{Goal, mix};
 use self::floor::Floor;
+pub(crate) use self::recent::Hold;
+use self::recent::Recent;
 use self::repair::Repair;
 pub(crate) use self::repair::RepairStep;
 use self::retention::Expiry;
@@ -66,6 +70,7 @@ pub(crate) struct ReplicaLog {
     /// which would be a fifth of the cost of an idle replica.
     has_had_version: bool,
     expiry: Expiry,
+    recent: Recent,
     pub(crate) compaction: Compaction,
     /// The leader's records that will replace this log.
     staged: Option<Box<Staged>>,
@@ -313,7 +318,8 @@ impl ReplicaLog {
             epoch,
         };
         self.committed = self.committed.clamp(offsets.start, offsets.end);
-        self.expiry.truncate(self.committed);
+        self.expiry.ages.truncate(self.committed);
+        self.recent.truncate(self.committed);
         self.compaction.interrupt();
         self.clamp_floor(context);
         self.await_sync(context);

@@ -1,19 +1,16 @@
 //! Deletes the records at the start of a log. The replica's role decides how far that may go.
 
-use conventions::compaction::lifetime_ms;
+use conventions::compaction::{lag_ms, lifetime_ms};
 use conventions::retention::{Limit, is_unlimited};
 use mutants::mutant;
 
 use super::ReplicaLog;
+use super::ages::Ages;
 use crate::Retention;
 use crate::clock::TOLERANCE_MS;
 use crate::core::context::Context;
 use crate::core::event::Event;
 use crate::core::node::settings::Settings;
-
-/// The number of [`AgeMark`]s within one retention time. A record with a wrong time outlasts the retention by at most
-/// the distance between two marks.
-const MARKS_PER_RETENTION: u64 = 4;
 
 /// The state from which a log decides which records expire.
 #[derive(Default)]
@@ -22,54 +19,14 @@ pub(super) struct Expiry {
     limit: Option<Limit>,
     /// The version of the settings from which `limit` was parsed.
     settings_version: u64,
-    /// The marks, oldest first.
-    marks: Vec<AgeMark>,
-}
-
-/// A moment at which this replica had the records below `end`. They are at least that old, whatever their own times
-/// say.
-struct AgeMark {
-    end: u64,
-    monotonic_ms: u64,
-    unix_ms: u64,
-}
-
-impl Expiry {
-    /// Forgets the age of the records from `end` on, which may be replaced by newer ones.
-    pub(super) fn truncate(&mut self, end: u64) {
-        self.marks.retain(|mark| mark.end <= end);
-    }
-
-    /// Keeps `now` as a mark if one is due. Returns the end of the records that this replica has held for longer than
-    /// `age_ms`, by both kinds of clock.
-    fn held_for(&mut self, age_ms: u64, now: AgeMark) -> Option<u64> {
-        let AgeMark {
-            monotonic_ms,
-            unix_ms,
-            ..
-        } = now;
-        let is_due = self.marks.last().is_none_or(|last| {
-            last.end < now.end && monotonic_ms - last.monotonic_ms > age_ms / MARKS_PER_RETENTION
-        });
-        if is_due {
-            self.marks.push(now);
-        }
-        // After the wall clock was set back, a mark in the future would never age.
-        for mark in &mut self.marks {
-            mark.unix_ms = mark.unix_ms.min(unix_ms);
-        }
-        let newest_expired = self.marks.iter().rposition(|mark| {
-            (monotonic_ms - mark.monotonic_ms).min(unix_ms - mark.unix_ms) > age_ms
-        })?;
-        self.marks.drain(..newest_expired);
-        self.marks.first().map(|mark| mark.end)
-    }
+    pub(super) ages: Ages,
 }
 
 impl ReplicaLog {
     /// Takes up the group's retention and compaction.
     pub(crate) fn configure(&mut self, settings: &Settings, context: &mut Context) {
         self.compaction.lifetime_ms = lifetime_ms(settings.compaction(self.id.group));
+        self.compaction.least_lag_ms = settings.least_lag(self.id.group).and_then(lag_ms);
         let (text, version) = settings.retention(self.id.group);
         if std::mem::replace(&mut self.expiry.settings_version, version) == version {
             return;
@@ -111,12 +68,8 @@ impl ReplicaLog {
         if let Some(age_ms) = limit.age_ms {
             retention.oldest_ms = confirmed_ms.saturating_sub(age_ms);
             retention.newest_ms = time_ms.saturating_add(TOLERANCE_MS);
-            let now = AgeMark {
-                end: self.committed,
-                monotonic_ms: context.now_ms,
-                unix_ms: time_ms,
-            };
-            if let Some(end) = self.expiry.held_for(age_ms, now)
+            let ages = &mut self.expiry.ages;
+            if let Some(end) = ages.held_for(age_ms, self.committed, context.now_ms, time_ms)
                 && !mutant!(TrustsRecordTimes)
             {
                 self.delete_before(end.min(keep_from), context);

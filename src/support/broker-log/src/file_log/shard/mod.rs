@@ -411,20 +411,26 @@ impl ShardLog {
         dropped
     }
 
+    /// Closes the last segment once it spans its share of the records that are kept: those since `oldest_ms`, and at
+    /// most `bytes_max`.
+    fn close_segment_under(&mut self, oldest_ms: u64, bytes_max: u64) {
+        let newest_ms = self.last_time_ms();
+        self.segments.update_last(|last| {
+            let newest_ms = newest_ms.max(last.last_ms);
+            last.is_closed |= last.bytes > bytes_max / SEGMENTS_PER_RETENTION
+                || newest_ms - last.first_ms
+                    > newest_ms.saturating_sub(oldest_ms) / SEGMENTS_PER_RETENTION;
+        });
+    }
+
     /// The offset of the first record that stays, if any records have expired. The limits apply to whole segments, as
     /// far as their records are not in memory.
     pub(super) fn expired_until(&mut self, retention: Retention) -> Option<u64> {
         if retention.oldest_ms == Retention::END_OF_TIME_MS {
             return Some(retention.keep_from.min(self.end)).filter(|start| *start > self.start);
         }
-        let newest_ms = self.last_time_ms();
-        self.segment_limits = SegmentLimits::under(retention, newest_ms);
-        self.segments.update_last(|last| {
-            let newest_ms = newest_ms.max(last.last_ms);
-            last.is_closed |= last.bytes > retention.bytes_max / SEGMENTS_PER_RETENTION
-                || newest_ms - last.first_ms
-                    > newest_ms.saturating_sub(retention.oldest_ms) / SEGMENTS_PER_RETENTION;
-        });
+        self.segment_limits = SegmentLimits::under(retention, self.last_time_ms());
+        self.close_segment_under(retention.oldest_ms, retention.bytes_max);
         // The records in memory expire one by one, also those that were written to a segment at once.
         let memory_start = self.memory_start();
         let mut newer_bytes = self.bytes;

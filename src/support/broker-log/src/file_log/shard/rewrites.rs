@@ -1,8 +1,8 @@
-//! The changes of a shard's list of segments by a [rewrite](crate::file_log::rewrite).
+//! Which of a shard's segments a [rewrite](crate::file_log::rewrite) may take, and how it changes their list.
 
 use super::{SEGMENTS_PER_RETENTION, ShardLog};
 use crate::file_log::segment::{CorruptRange, Segment};
-use crate::{Record, Retention};
+use crate::{Extent, Record, Retention};
 
 /// A rewrite merges records into segments of up to this size.
 const MERGED_BYTES_MAX: u64 = 32 << 20;
@@ -44,6 +44,24 @@ impl SegmentLimits {
 }
 
 impl ShardLog {
+    /// See [`Log::recent`](crate::Log::recent). The limits apply to whole segments, and to each record that is in none.
+    pub(in crate::file_log) fn recent(&mut self, oldest_ms: u64, bytes_max: u64) -> Extent {
+        self.close_segment_under(oldest_ms, bytes_max);
+        let segments = self.segments.iter();
+        let segments = segments.map(|segment| (segment.start, segment.last_ms, segment.bytes));
+        let records = self.memory.range(self.memory_before(self.segments_end())..);
+        let records = records.map(|(offset, record)| (*offset, record.time_ms, record.bytes()));
+        let mut recent = Extent::new(self.end..self.end, 0);
+        for (start, time_ms, bytes) in segments.chain(records).rev() {
+            if time_ms < oldest_ms || recent.bytes + bytes > bytes_max {
+                break;
+            }
+            recent.offsets.start = start.max(self.start);
+            recent.bytes += bytes;
+        }
+        recent
+    }
+
     /// Closes the segment that has `offset`, and returns it if it is complete on disk.
     pub(in crate::file_log) fn settle_segment_of(&mut self, offset: u64) -> Option<Segment> {
         let index = self.segments.before(offset);

@@ -93,6 +93,21 @@ fn rewrites_of_many_shards_share_one_checkpoint() {
 }
 
 #[test]
+fn recent_records_are_found_by_their_times_and_their_size_after_a_restart() {
+    let (_kept, directory) = written(&VALUES[..4]);
+    let mut log = FileLog::open(&directory).unwrap();
+    log.append(ONE, &[record(4), record(5)]).unwrap();
+    let mut start = |oldest_ms, bytes_max| {
+        let recent = log.recent(ONE, oldest_ms, bytes_max).unwrap();
+        recent.offsets.start
+    };
+    // One segment has the first four records.
+    assert_eq!([3, 4, 5, 6].map(|ms| start(ms, u64::MAX)), [0, 4, 5, 6]);
+    let last_bytes = record(5).bytes();
+    assert_eq!([start(0, last_bytes), start(0, last_bytes - 1)], [5, 6]);
+}
+
+#[test]
 fn merged_records_still_expire_by_their_age() {
     let (_kept, directory) = written(&[]);
     let mut log = FileLog::open(&directory).unwrap();

@@ -1,0 +1,60 @@
+//! The lags of compaction, with chosen writes to shard 0.
+
+use conventions::compaction::MIN_LAG;
+
+use super::Checked;
+use super::cleaner::{quiet, update};
+use super::compaction::LIFETIME;
+use super::world::World;
+
+/// A quiet cluster whose group has this setting too.
+fn quiet_with(lifetime: &str, name: &str, value: &str) -> World {
+    let mut world = quiet(lifetime);
+    world.change_setting(name, Some(value));
+    world.run(1_000).unwrap();
+    world
+}
+
+/// How many of the three replicas have the value at `offset`.
+fn holders(world: &World, offset: u64) -> usize {
+    let has_value = |node: &u32| world.stored(*node, 0).value(offset).is_some();
+    (1..=3).filter(has_value).count()
+}
+
+#[test]
+fn least_lag_keeps_every_record_even_on_a_full_disk() -> Checked {
+    let mut world = quiet_with(LIFETIME, MIN_LAG, "15s");
+    for _ in 0..10 {
+        update(&mut world, 0..4)?;
+    }
+    world.machine(2).disk.0.lock().is_full = true;
+    world.run(12_000)?;
+    assert!((0..40).all(|offset| holders(&world, offset) == 3));
+    world.machine(2).disk.0.lock().is_full = false;
+    world.await_shards("get clean", |world, _| world.is_clean(0))
+}
+
+#[test]
+fn least_lag_counts_by_the_times_of_the_records_after_a_restart() -> Checked {
+    let mut world = quiet_with(LIFETIME, MIN_LAG, "30s");
+    update(&mut world, 0..4)?;
+    update(&mut world, 0..4)?;
+    world.run(20_000)?;
+    (1..=3).for_each(|node| world.crash(node, 0));
+    world.run(8_000)?;
+    assert_eq!(holders(&world, 0), 3);
+    world.run(17_000)?;
+    assert_eq!(holders(&world, 0), 0);
+    Ok(())
+}
+
+#[test]
+fn unreadable_lag_stops_compaction_and_is_reported() -> Checked {
+    let mut world = quiet_with(LIFETIME, MIN_LAG, "60");
+    update(&mut world, 0..4)?;
+    update(&mut world, 0..4)?;
+    world.run(5_000)?;
+    assert_eq!(holders(&world, 0), 3);
+    assert!(world.is_reported("cannot read the setting compaction.min_lag"));
+    Ok(())
+}
