@@ -203,6 +203,8 @@ pub(crate) enum CompactionFault {
     Behind,
     #[error("compaction is behind: the log grows faster than it is cleaned")]
     Outgrown,
+    #[error("compaction is behind: a pass has been due for longer than compaction.max_lag")]
+    Overdue,
 }
 
 impl CompactionFault {
@@ -221,7 +223,7 @@ impl CompactionFault {
             CompactionFault::Hangs => "check its compactor and its disk",
             CompactionFault::DiskFull => "free 64 MiB on its disk",
             CompactionFault::Log(_) => "check its disk",
-            CompactionFault::Behind | CompactionFault::Outgrown => {
+            CompactionFault::Behind | CompactionFault::Outgrown | CompactionFault::Overdue => {
                 "slow the producers, or add brokers or faster disks"
             }
         }

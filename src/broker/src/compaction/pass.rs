@@ -1,8 +1,8 @@
 //! One pass of the cleaner over a log, which it neither reads nor writes itself.
 //!
 //! The pass first *maps* the keys of the uncleaned records up to its target. It then *filters* the log from its start,
-//! and hands out the result in pieces. The last batch that it has mapped is not filtered and does not count as clean,
-//! so the last batch of a log is never touched.
+//! and hands out the result in pieces. The last batch that it has mapped does not count as clean, and is filtered only
+//! [on request](Pass::cover_last_batch). Its last record stays in any case, and so does that of the log.
 //!
 //! If the map gets full, the pass [spills](super::spill) the keys of the whole log. Without a scratch file, it ends its
 //! mapping there instead, and further passes take the rest.
@@ -71,6 +71,9 @@ pub(crate) struct Pass {
     /// The offsets of the last batch that was mapped, and its epoch.
     last_mapped: Range<u64>,
     last_epoch: u64,
+    covers_last_batch: bool,
+    /// Whether that batch is to be covered, and has a key twice.
+    filters_last_batch: bool,
     /// The tombstones below this offset go.
     expired: u64,
     /// A piece ends with the next short read at this size.
@@ -119,6 +122,8 @@ impl Pass {
             spill: None,
             runs: Runs::default(),
             last_epoch: 0,
+            covers_last_batch: false,
+            filters_last_batch: false,
             expired: marks.expired,
             piece_bytes: PIECE_BYTES,
             piece: Piece::default(),
@@ -126,6 +131,11 @@ impl Pass {
             kept_bytes: 0,
             mapped_bytes: 0,
         }
+    }
+
+    /// Has the pass also remove the records of the last batch that later ones of that batch have replaced.
+    pub(crate) fn cover_last_batch(&mut self) {
+        self.covers_last_batch = true;
     }
 
     /// Lets the pass spill the keys of a log of `log_bytes`.
@@ -301,6 +311,7 @@ impl Pass {
         compactor: &dyn Compactor,
     ) -> io::Result<()> {
         let is_uncleaned = offsets.end > self.first;
+        self.filters_last_batch = false;
         if !is_gap(record) {
             let batch = StoredBatch::of(offsets.start, record.clone());
             let keys = keys_of(compactor, &batch)?;
@@ -308,6 +319,9 @@ impl Pass {
                 self.runs.push(Run::of(offsets.clone(), record));
             }
             for RecordKey { offset, key, .. } in keys {
+                let is_repeated = |key: &[u8]| self.map.get(key) >= Some(offsets.start);
+                self.filters_last_batch |=
+                    self.covers_last_batch && key.as_deref().is_some_and(is_repeated);
                 let inserted = key.map_or(Some(()), |key| self.map.insert(&key, offset));
                 inserted.ok_or_else(|| malformed(&batch, "the keys are too large"))?;
             }
@@ -328,7 +342,7 @@ impl Pass {
         start: u64,
         mut marks: CompactionMarks,
     ) -> Option<CompactionMarks> {
-        let has_new_keys = self.last_mapped.start > self.first;
+        let has_new_keys = self.last_mapped.start > self.first || self.filters_last_batch;
         if self.last_mapped.is_empty() || !has_new_keys && marks.purged >= self.expired {
             return None;
         }
@@ -338,7 +352,11 @@ impl Pass {
             self.runs = Runs::default();
         }
         self.phase = Phase::Filtering;
-        self.rest = start..self.last_mapped.start;
+        self.rest = if self.filters_last_batch {
+            start..self.last_mapped.end
+        } else {
+            start..self.last_mapped.start
+        };
         self.begin_piece();
         if self.last_mapped.end > marks.basis {
             (marks.basis, marks.basis_epoch) = (self.last_mapped.end, self.last_epoch);
@@ -416,7 +434,10 @@ impl Pass {
     /// The log's marks after all rewrites of the pass.
     pub(crate) fn finish(&self, mut marks: CompactionMarks) -> CompactionMarks {
         marks.clean = marks.clean.max(self.last_mapped.start);
-        marks.purged = self.first_tombstone.unwrap_or(self.last_mapped.start);
+        marks.purged = self
+            .last_mapped
+            .start
+            .min(self.first_tombstone.unwrap_or(u64::MAX));
         marks.clean_bytes = self.kept_bytes;
         marks
     }

@@ -151,6 +151,24 @@ fn batches_keep_their_offsets_and_the_last_one_stays_whole() {
 }
 
 #[test]
+fn last_batch_loses_its_replaced_values_on_request() {
+    let cover = |log: &mut Vec<Record>, marks: CompactionMarks| {
+        let mut pass = Pass::new(marks.clean..end_of(0, log), marks);
+        pass.cover_last_batch();
+        run(pass, log, marks, Texts::Right, &mut 0).unwrap()
+    };
+    let mut log = mixed_log();
+    let marks = clean(&mut log, CompactionMarks::default(), Texts::Right).unwrap();
+    let marks = cover(&mut log, marks);
+    assert_eq!(shown(&log[3..]), "[10..12 10:c- 11:e-][12..15 13:f 14:g-]");
+    assert_eq!((marks.clean, marks.purged, marks.basis), (12, 10, 15));
+
+    let mut log = log_of([NewBatch::opaque("0:a 1:a-", 2)]);
+    cover(&mut log, CompactionMarks::default());
+    assert_eq!(shown(&log), "[0..2 1:a-]");
+}
+
+#[test]
 fn more_keys_than_the_map_holds_take_several_passes() {
     const KEYS: usize = 100;
     let mut log =

@@ -188,6 +188,9 @@ impl Cleaner {
         };
         let log = &replicas[&shard].log;
         let mut pass = Pass::new(log.marks().clean.max(log.start())..goal.target, log.marks());
+        if goal.covers_last_batch {
+            pass.cover_last_batch();
+        }
         if matches!(log.compaction.failure, Some((CompactionFault::DiskFull, _))) {
             pass.save_room();
         }

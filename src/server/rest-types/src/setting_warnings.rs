@@ -2,7 +2,7 @@
 //! the broker library. Other brokers may read them, so `placement-ctl` and the console then show these sentences as
 //! warnings.
 
-use conventions::compaction::{self, COMPACTION, MIN_LAG};
+use conventions::compaction::{self, COMPACTION, MAX_LAG, MIN_LAG};
 use conventions::retention::{self, Limit, RETENTION};
 
 /// A name counts as misspelled if at most one in this many characters differs.
@@ -10,7 +10,7 @@ const EDITS_SHARE: usize = 3;
 
 /// The names of Kafka's configs, and what has their effect here. The Kafka example does not read these names either: it
 /// translates what its clients send, and stores the rest behind the prefix `kafka.`.
-const KAFKA_CONFIGS: [(&[&str], &str); 14] = [
+const KAFKA_CONFIGS: [(&[&str], &str); 15] = [
     (
         &["min.insync.replicas"],
         "set the min ISR of the policy, as with `group update --min-isr 2`",
@@ -48,7 +48,11 @@ const KAFKA_CONFIGS: [(&[&str], &str); 14] = [
         "set compaction.min_lag to a time, such as compaction.min_lag=1h",
     ),
     (
-        &["max.compaction.lag.ms", "min.cleanable.dirty.ratio"],
+        &["max.compaction.lag.ms"],
+        "set compaction.max_lag to a time, such as compaction.max_lag=1d",
+    ),
+    (
+        &["min.cleanable.dirty.ratio"],
         "the setting compaction turns the cleaner on, which chooses its own times",
     ),
     (
@@ -124,7 +128,7 @@ pub fn ignored<'a>(
         let sentence = match name.as_str() {
             RETENTION => check_retention(text),
             COMPACTION => check_compaction(text),
-            MIN_LAG => check_lag(name, text),
+            MIN_LAG | MAX_LAG => check_lag(name, text),
             _ => check_kafka_name(name)
                 .or_else(|| check_policy_name(name))
                 .or_else(|| check_spelling(name, has_retention)),
@@ -150,7 +154,7 @@ pub fn keeps_nothing(text: &str) -> bool {
 
 fn misspelled(name: &str) -> Option<&'static str> {
     let edits_max = name.chars().count().div_ceil(EDITS_SHARE);
-    let edits = [RETENTION, COMPACTION, MIN_LAG]
+    let edits = [RETENTION, COMPACTION, MIN_LAG, MAX_LAG]
         .map(|known| (strsim::damerau_levenshtein(name, known), known));
     let (edits, known) = edits.into_iter().min()?;
     (edits <= edits_max).then_some(known)

@@ -8,6 +8,8 @@ pub const COMPACTION: &str = "compaction";
 pub const SUGGESTION: &str = "write the tombstones' lifetime, such as compaction=1d";
 /// The name of the setting with the *least lag*: the time for which compaction leaves every record as it is.
 pub const MIN_LAG: &str = "compaction.min_lag";
+/// The name of the setting with the *greatest lag*: the time within which compaction removes a replaced value.
+pub const MAX_LAG: &str = "compaction.max_lag";
 /// The remedy for a value that [`lag_ms`] refuses.
 pub const LAG_SUGGESTION: &str = "write a time with its unit, such as 90m or 1d";
 

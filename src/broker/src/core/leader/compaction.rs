@@ -16,6 +16,8 @@ use mutants::mutant;
 
 /// Passes that only time has made due are at least this many times as far apart as one takes.
 const IDLE_FACTOR: u64 = if cfg!(test) { 2 } else { 10 };
+/// The most passes that a greatest lag makes due within one least lag.
+const PASSES_PER_LEAST_LAG: u64 = 8;
 /// A follower that has not reported the result of an order gets it again after this time.
 const REMINDER_MS: u64 = 2_000;
 
@@ -119,11 +121,24 @@ impl Leading<'_> {
                 // The horizon's time outlasts a restart.
                 None => now_ms.max(time_ms.saturating_sub(marks.horizon_ms)) >= lifetime_ms,
             };
-            if is_large || is_old || self.needs_room(target) {
+            if is_large || is_old || self.nears_greatest_lag() || self.needs_room(target) {
                 self.log.compaction.target = Some(cleanable_end);
             }
         }
         self.move_horizon(lifetime_ms, time_ms, confirmed_ms);
+    }
+
+    /// Whether the greatest lag needs a pass now. Passes begin twice in the time between the two lags, which leaves
+    /// half of it for a pass itself. A least lag that leaves no such time has precedence.
+    fn nears_greatest_lag(&self) -> bool {
+        let (compaction, least_ms) = (&self.log.compaction, self.log.recent_ms());
+        compaction.greatest_lag_ms.is_some_and(|greatest_ms| {
+            let interval_ms =
+                (greatest_ms.saturating_sub(least_ms) / 2).max(least_ms / PASSES_PER_LEAST_LAG);
+            compaction.last_pass.is_none_or(|(ended_ms, took_ms)| {
+                self.context.now_ms - ended_ms + took_ms >= interval_ms
+            })
+        })
     }
 
     /// Whether a replica takes no records, perhaps for lack of room, and has some beyond `target`. Its log does not

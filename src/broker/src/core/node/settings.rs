@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use conventions::compaction::{COMPACTION, MIN_LAG, lag_ms};
+use conventions::compaction::{COMPACTION, MAX_LAG, MIN_LAG, lag_ms};
 use conventions::retention::{Limit, RETENTION};
 use placement_client::cluster::Layout;
 
@@ -33,6 +33,9 @@ pub(crate) struct Settings {
     /// The least lag of each group that has one. A shorter one removes more.
     #[prost(btree_map = "uint32, message", tag = "7")]
     least_lags: BTreeMap<u32, RetentionSetting>,
+    /// The greatest lag of each group that has one. It only hastens what compaction would remove anyway.
+    #[prost(btree_map = "uint32, string", tag = "8")]
+    greatest_lags: BTreeMap<u32, String>,
 }
 
 /// A setting of a group by which records are removed.
@@ -115,7 +118,11 @@ impl Settings {
 
     fn update_lags(&mut self, layout: &Layout) {
         let mut earlier = std::mem::take(&mut self.least_lags);
+        self.greatest_lags.clear();
         for (id, settings) in &layout.settings {
+            if let Some(value) = settings.values.get(MAX_LAG) {
+                self.greatest_lags.insert(*id, value.clone());
+            }
             let mut least = earlier.remove(id).unwrap_or_default();
             let value = settings.values.get(MIN_LAG).map_or("", String::as_str);
             least.offer(value, settings.version, is_shorter_lag);
@@ -169,6 +176,11 @@ impl Settings {
     pub(crate) fn least_lag(&self, group: u32) -> Option<&str> {
         let value = self.least_lags.get(&group)?.value.as_str();
         (!value.is_empty()).then_some(value)
+    }
+
+    /// The value of a group's greatest lag, if it has one.
+    pub(crate) fn greatest_lag(&self, group: u32) -> Option<&str> {
+        self.greatest_lags.get(&group).map(String::as_str)
     }
 
     /// The retention in effect for a group, and its version.

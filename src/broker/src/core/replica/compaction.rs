@@ -1,6 +1,6 @@
 //! Whether a replica's shard may be compacted, and what to report if it is not.
 
-use conventions::compaction::{MIN_LAG, lag_ms};
+use conventions::compaction::{MAX_LAG, MIN_LAG, lag_ms};
 
 use super::Replica;
 use crate::cause::CompactionFault;
@@ -11,9 +11,11 @@ use crate::core::shard::log::Hold;
 
 /// A replica whose pass has been due for this long is reported as behind.
 const BEHIND_MS: u64 = 600_000;
+/// A replica is reported once its pass has been due for the greatest lag, and for at least this long.
+const OVERDUE_MS_MIN: u64 = 10_000;
 /// A pass that has been due for this long has had to wait, for other passes or for its own steps.
 const DELAYED_MS: u64 = 2_000;
-/// The cleaner hurries once a pass has been due for this long.
+/// The cleaner hurries once a pass has been due for this long, or for an eighth of the greatest lag.
 const HURRY_MS: u64 = 60_000;
 
 impl Replica {
@@ -88,7 +90,9 @@ impl Replica {
             let value = value.filter(|value| lag_ms(value).is_none())?;
             Some(CompactionFault::MalformedLag(name, value.to_owned()))
         };
-        if let Some(fault) = malformed(MIN_LAG, settings.least_lag(id.group)) {
+        if let Some(fault) = malformed(MIN_LAG, settings.least_lag(id.group))
+            .or_else(|| malformed(MAX_LAG, settings.greatest_lag(id.group)))
+        {
             return Some(fault);
         }
         if self.assignment.lineage.is_some() || self.machine.has_state(id, context) {
@@ -114,13 +118,17 @@ impl Replica {
         let excluded = self
             .leader()
             .and_then(|leader| leader.follower_without_gaps(&self.assignment, &self.log, context));
-        let is_behind = self.compaction_wait_ms(context) >= BEHIND_MS;
+        let wait_ms = self.compaction_wait_ms(context);
+        let is_behind = wait_ms >= BEHIND_MS;
+        let is_overdue = (compaction.greatest_lag_ms)
+            .is_some_and(|greatest_ms| wait_ms >= greatest_ms.max(OVERDUE_MS_MIN));
         (excluded.map(CompactionFault::Excluded))
             .or_else(|| compaction.obstacle.clone())
             .or_else(|| compaction.failure.clone().map(|(fault, _)| fault))
             .or(compaction
                 .is_outgrowing
                 .then_some(CompactionFault::Outgrown))
+            .or(is_overdue.then_some(CompactionFault::Overdue))
             .or(is_behind.then_some(CompactionFault::Behind))
     }
 
@@ -136,7 +144,8 @@ impl Replica {
     pub(crate) fn is_pass_urgent(&self, context: &Context) -> bool {
         let (log, wait_ms) = (&self.log, self.compaction_wait_ms(context));
         let has_grown = log.bytes(context) >= log.compaction.bytes_when_due + log.due_bytes() / 2;
-        context.disks.is_full || wait_ms >= HURRY_MS || wait_ms >= DELAYED_MS && has_grown
+        let hurry_ms = HURRY_MS.min(log.compaction.greatest_lag_ms.unwrap_or(u64::MAX) / 8);
+        context.disks.is_full || wait_ms >= hurry_ms || wait_ms >= DELAYED_MS && has_grown
     }
 
     /// For how long a pass has been due.

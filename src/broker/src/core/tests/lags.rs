@@ -1,9 +1,10 @@
 //! The lags of compaction, with chosen writes to shard 0.
 
-use conventions::compaction::MIN_LAG;
+use conventions::compaction::{MAX_LAG, MIN_LAG};
 
 use super::Checked;
-use super::cleaner::{quiet, update};
+use super::center::GROUP;
+use super::cleaner::{delete, quiet, update};
 use super::compaction::LIFETIME;
 use super::world::World;
 
@@ -56,5 +57,26 @@ fn unreadable_lag_stops_compaction_and_is_reported() -> Checked {
     world.run(5_000)?;
     assert_eq!(holders(&world, 0), 3);
     assert!(world.is_reported("cannot read the setting compaction.min_lag"));
+    Ok(())
+}
+
+#[test]
+fn greatest_lag_removes_a_deleted_value_from_a_quiet_shard() -> Checked {
+    let mut world = quiet_with("1d", MAX_LAG, "6s");
+    update(&mut world, 0..4)?;
+    world.run(1_000)?;
+    delete(&mut world, 0)?;
+    world.run(5_000)?;
+    assert_eq!([0, 1, 4].map(|offset| holders(&world, offset)), [0, 3, 3]);
+    Ok(())
+}
+
+#[test]
+fn pass_that_misses_the_greatest_lag_is_reported() -> Checked {
+    let mut world = quiet_with("1d", MAX_LAG, "6s");
+    world.machine(1).disk.0.lock().unwritten = [(GROUP.0, 0)].into();
+    update(&mut world, 0..4)?;
+    world.run(12_000)?;
+    assert!(world.is_reported("due for longer than compaction.max_lag"));
     Ok(())
 }

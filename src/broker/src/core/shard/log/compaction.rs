@@ -28,8 +28,9 @@ pub(crate) struct Compaction {
     generation: u64,
     /// The tombstones' lifetime, if the group's settings turn compaction on.
     pub(crate) lifetime_ms: Option<u64>,
-    /// The least lag, if the group's settings have one.
+    /// The lags, if the group's settings have them.
     pub(crate) least_lag_ms: Option<u64>,
+    pub(crate) greatest_lag_ms: Option<u64>,
     /// The offset beyond which the leader allows no pass to go, if there is one.
     pub(crate) limit: Option<u64>,
     /// The offset up to which the leader has the replicas clean their logs; `None` while it allows no pass.
@@ -57,6 +58,8 @@ pub(crate) struct Goal {
     pub(crate) target: u64,
     /// The tombstones below this offset are gone.
     pub(crate) expired: u64,
+    /// The last batch below `target` has no value that a later one of that batch has replaced.
+    pub(crate) covers_last_batch: bool,
 }
 
 impl Compaction {
@@ -299,9 +302,11 @@ impl ReplicaLog {
         let goal = Goal {
             target: self.compaction.target?.max(marks.basis).min(limit),
             expired: marks.expired,
+            covers_last_batch: self.compaction.greatest_lag_ms.is_some(),
         };
         let has_expired_tombstones = goal.expired > marks.purged.max(done.expired).max(self.start);
-        (goal.target > done.target || has_expired_tombstones).then_some(goal)
+        let has_new_lag = goal.covers_last_batch && !done.covers_last_batch;
+        (goal.target > done.target || has_expired_tombstones || has_new_lag).then_some(goal)
     }
 
     /// About how many bytes of the log no pass has cleaned.

@@ -69,6 +69,11 @@ impl ReplicaLog {
         recent.bytes = (found.bytes as f64 * share) as u64;
     }
 
+    /// The least lag in effect; 0 if there is none.
+    pub(crate) fn recent_ms(&self) -> u64 {
+        self.recent.lag_ms
+    }
+
     /// The first recent offset, if the log has a least lag.
     pub(crate) fn recent_start(&self) -> Option<u64> {
         (self.recent.lag_ms > 0).then_some(self.recent.start)

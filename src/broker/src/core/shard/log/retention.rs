@@ -27,6 +27,7 @@ impl ReplicaLog {
     pub(crate) fn configure(&mut self, settings: &Settings, context: &mut Context) {
         self.compaction.lifetime_ms = lifetime_ms(settings.compaction(self.id.group));
         self.compaction.least_lag_ms = settings.least_lag(self.id.group).and_then(lag_ms);
+        self.compaction.greatest_lag_ms = settings.greatest_lag(self.id.group).and_then(lag_ms);
         let (text, version) = settings.retention(self.id.group);
         if std::mem::replace(&mut self.expiry.settings_version, version) == version {
             return;
