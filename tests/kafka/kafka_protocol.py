@@ -85,7 +85,7 @@ def dropped_versions_get_responses(directory: Path) -> None:
     body = struct.pack(">i", -1) + array(string(TOPIC) + array(struct.pack(">iqi", 0, -1, 1)))
     assert leader.call(wire.LIST_OFFSETS, 0, body).first_partition().take("hiq") == (0, 1, 1)
     response = leader.call(wire.DESCRIBE_CONFIGS, 0, array(b"\2" + string(TOPIC) + array(string("compression.type"))))
-    assert response.rest.endswith(array(string("compression.type") + string("producer") + b"\1\1\0"))
+    assert response.rest.endswith(array(string("compression.type") + string("producer") + b"\0\1\0"))
     partition = struct.pack(">iqq", 0, 1, -1) + string("a note")
     body = string("readers") + struct.pack(">i", -1) + string("") + array(string(TOPIC) + array(partition))
     until("a commit", lambda: coordinator().call(wire.OFFSET_COMMIT, 1, body).first_partition().take("h") == 0)
@@ -124,7 +124,7 @@ def records_are_deleted_and_configs_changed(directory: Path) -> None:
 
     alter("retention.bytes", "1000000")
     alter("min.insync.replicas", "1")
-    assert refusal(lambda: alter("compression.type", "gzip")) == "INVALID_CONFIG"
+    assert refusal(lambda: alter("compression.type", "brotli")) == "INVALID_CONFIG"
     shown = fleet.show(f"group show {TOPIC}")
     assert (shown["settings"], shown["policy"]["min_isr"]) == ({"retention": "time:604800000ms,size:1000000B"}, 1), (
         shown

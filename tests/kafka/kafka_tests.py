@@ -21,6 +21,7 @@ import kafka_configs
 import kafka_degraded
 import kafka_faults
 import kafka_memory
+import kafka_migration
 import kafka_protocol
 import kafka_surroundings
 from kafka_fleet import BROKERS, CONFIG, Fleet, enter_namespace, read, refusal, write
@@ -128,7 +129,7 @@ def topics_are_created_grown_expired_and_deleted(directory: Path) -> None:
     assert fleet.show("group show endless")["settings"] == {"retention": "1000000B"}
 
     assert refusal(lambda: fleet.create("a b", 1)) == "TOPIC_EXCEPTION"
-    assert refusal(lambda: fleet.create(TOPIC, 1, {"compression.type": "gzip"})) == "INVALID_CONFIG"
+    assert refusal(lambda: fleet.create(TOPIC, 1, {"compression.type": "brotli"})) == "INVALID_CONFIG"
     fleet.create(TOPIC, 1)
     assert refusal(lambda: fleet.create(TOPIC, 1)) == "TOPIC_ALREADY_EXISTS"
     fleet.admin.create_partitions([NewPartitions(TOPIC, 3)])[TOPIC].result()
@@ -283,6 +284,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
             *kafka_degraded.TESTS,
             *kafka_configs.TESTS,
             *kafka_compaction.TESTS,
+            *kafka_migration.TESTS,
             upgrade_keeps_producers_and_offsets,
             compressed_batches_are_kept_and_found_by_time,
             topics_are_created_grown_expired_and_deleted,

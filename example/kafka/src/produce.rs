@@ -9,10 +9,10 @@ use kafka_protocol::messages::produce_response::{PartitionProduceResponse, Topic
 use kafka_protocol::messages::{
     InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse,
 };
-use placement_broker::{Appended, Appender, ShardId};
+use placement_broker::{Appender, ShardId};
 
-use crate::configs::is_compacted;
-use crate::records;
+use crate::configs::rules_of;
+use crate::records::{self, Found, NO_TIMESTAMP};
 use crate::server::{Server, code, deadline, partition_error, within};
 
 /// Clients give up at once after this error, while they retry most others.
@@ -70,13 +70,16 @@ pub async fn produce<'a>(
             let mut topic = TopicProduceResponse::default().with_name(name);
             for (index, shard, queued) in partitions {
                 let result = within(deadline, async { queued?.await }).await;
+                let error_code = code(&result);
+                let first = result.unwrap_or(Found::at(-1));
                 let partition = PartitionProduceResponse::default()
                     .with_index(index)
-                    .with_error_code(code(&result))
+                    .with_error_code(error_code)
                     .with_log_start_offset(
                         shard.map_or(-1, |shard| server.broker.first_offset(shard) as i64),
                     )
-                    .with_base_offset(result.map_or(-1, |appended| appended.offset as i64));
+                    .with_base_offset(first.offset)
+                    .with_log_append_time_ms(first.timestamp);
                 topic.partition_responses.push(partition);
             }
             response.responses.push(topic);
@@ -85,15 +88,16 @@ pub async fn produce<'a>(
     }
 }
 
+/// The future yields the first offset of the batch, and its timestamp under `LogAppendTime`.
 async fn queue(
     server: &Server,
     appenders: &mut Appenders,
     shard: ShardId,
     records: Bytes,
     plain_bytes: &mut usize,
-) -> Result<impl Future<Output = Result<Appended, ResponseError>> + use<>, ResponseError> {
-    let needs_keys = is_compacted(&server.broker.view().layout(), shard.group);
-    let batch = records::parse(records, needs_keys, plain_bytes).await?;
+) -> Result<impl Future<Output = Result<Found, ResponseError>> + use<>, ResponseError> {
+    let rules = rules_of(&server.broker.view().layout(), shard.group);
+    let batch = records::parse(records, rules, plain_bytes).await?;
     let appender = appenders
         .entry(shard)
         .or_insert_with(|| server.broker.appender(shard));
@@ -101,5 +105,13 @@ async fn queue(
     if appender.has_failed() {
         *appender = server.broker.appender(shard);
     }
-    Ok(Box::pin(appender.append(batch).await).map_err(partition_error))
+    let appending = Box::pin(appender.append(batch).await).map_err(partition_error);
+    Ok(appending.map_ok(move |appended| Found {
+        offset: appended.offset as i64,
+        timestamp: if rules.uses_append_time {
+            appended.time_ms as i64
+        } else {
+            NO_TIMESTAMP
+        },
+    }))
 }

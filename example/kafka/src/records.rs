@@ -5,16 +5,16 @@ use std::time::UNIX_EPOCH;
 use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::ResponseError;
 use kafka_protocol::records::{BatchDecodeInfo, Compression, RecordBatchDecoder, TimestampType};
-use placement_broker::{NewBatch, Sequence, StoredBatch};
+use placement_broker::{APPEND_BYTES_MAX, NewBatch, Sequence, StoredBatch};
 use prost::encoding::decode_varint;
 
 use crate::compression;
 use crate::frame::Frame;
 
-/// As Kafka's `message.max.bytes`.
-pub const BATCH_BYTES_MAX: usize = 1_048_588;
-/// As Kafka's `message.timestamp.after.max.ms`.
-pub const FUTURE_MS_MAX: i64 = 3_600_000;
+/// The highest `max.message.bytes`, which leaves room for the library's headers.
+pub const BATCH_BYTES_MAX: i64 = APPEND_BYTES_MAX as i64 - 1_024;
+/// The timestamp of a record that has none.
+pub const NO_TIMESTAMP: i64 = -1;
 
 /// Positions in the header of a batch. The checksum covers all that follows it.
 const LENGTH_AT: usize = 8;
@@ -22,10 +22,36 @@ const LEADER_EPOCH_AT: usize = 12;
 const MAGIC_AT: usize = 16;
 const CHECKSUM_AT: usize = 17;
 const ATTRIBUTES_AT: usize = 21;
+const TIMESTAMP_TYPE_AT: usize = 22;
 const LAST_OFFSET_DELTA_AT: usize = 23;
 const MAX_TIMESTAMP_AT: usize = 35;
 const COUNT_AT: usize = 57;
 pub const RECORDS_AT: usize = 61;
+/// In the byte at [`TIMESTAMP_TYPE_AT`]: the header's highest timestamp is that of every record.
+const APPEND_TIME_BIT: u8 = 8;
+
+/// What a topic's configs ask of its batches.
+#[derive(Clone, Copy)]
+pub struct Rules {
+    pub needs_keys: bool,
+    pub bytes_max: i64,
+    /// The time of the append replaces the producer's timestamps, which are then not checked.
+    pub uses_append_time: bool,
+    /// How far a timestamp may be from this broker's clock.
+    pub future_ms_max: i64,
+    pub past_ms_max: i64,
+}
+
+impl Rules {
+    /// As in Kafka.
+    pub const DEFAULT: Rules = Rules {
+        needs_keys: false,
+        bytes_max: 1_048_588,
+        uses_append_time: false,
+        future_ms_max: 3_600_000,
+        past_ms_max: i64::MAX,
+    };
+}
 
 /// One record of a batch.
 pub struct Record<'a> {
@@ -41,20 +67,32 @@ pub struct Record<'a> {
 /// Checks what a Produce has for one partition. `plain_bytes` is how much the request may still decompress.
 pub async fn parse(
     bytes: Bytes,
-    needs_keys: bool,
+    rules: Rules,
     plain_bytes: &mut usize,
 ) -> Result<NewBatch, ResponseError> {
+    if bytes.len() as i64 > rules.bytes_max {
+        return Err(ResponseError::MessageTooLarge);
+    }
     let header = check_header(&bytes)?;
     let records = bytes.slice(RECORDS_AT..);
     let (count, first_ms) = (header.record_count, header.min_timestamp);
-    let check = move |plain: &[u8]| highest_timestamp(plain, count, first_ms, needs_keys);
-    let highest = match header.compression {
+    let check = move |plain: &[u8]| timestamps(plain, count, first_ms, rules.needs_keys);
+    let checked = match header.compression {
         Compression::None => check(&records),
         codec => compression::inspect(records, codec, plain_bytes, check).await?,
     };
-    let highest = highest.ok_or(ResponseError::InvalidRecord)?;
+    let (lowest, highest) = checked.ok_or(ResponseError::InvalidRecord)?;
+    if rules.uses_append_time {
+        // The library dates the batch, and `write` puts that time into the header.
+        let mut marked = bytes.to_vec();
+        marked[TIMESTAMP_TYPE_AT] |= APPEND_TIME_BIT;
+        let batch = NewBatch::opaque(with_count(marked, count, highest), count as u32);
+        return Ok(batch.sequence(sequence(&header)?));
+    }
     let now_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-    if highest > now_ms + FUTURE_MS_MAX {
+    if highest.saturating_sub(now_ms) > rules.future_ms_max
+        || now_ms.saturating_sub(lowest) > rules.past_ms_max
+    {
         return Err(ResponseError::InvalidTimestamp);
     }
     let batch = NewBatch::opaque(with_max_timestamp(bytes, count, highest), count as u32);
@@ -64,9 +102,6 @@ pub async fn parse(
 }
 
 fn check_header(bytes: &Bytes) -> Result<BatchDecodeInfo, ResponseError> {
-    if bytes.len() > BATCH_BYTES_MAX {
-        return Err(ResponseError::MessageTooLarge);
-    }
     let mut rest = bytes.clone();
     let mut headers = RecordBatchDecoder::decode_batch_info(&mut rest)
         .map_err(|_| ResponseError::CorruptMessage)?;
@@ -126,17 +161,20 @@ pub fn with_count(mut bytes: Vec<u8>, count: i32, max_timestamp: i64) -> Bytes {
     bytes.into()
 }
 
-/// The highest timestamp of the records; `None` unless `plain` is exactly `count` valid ones.
-fn highest_timestamp(mut plain: &[u8], count: i32, first_ms: i64, needs_keys: bool) -> Option<i64> {
-    let mut highest = i64::MIN;
+/// The lowest and the highest timestamp of the records; `None` unless `plain` is exactly `count` valid ones.
+fn timestamps(mut plain: &[u8], count: i32, first_ms: i64, needs_keys: bool) -> Option<(i64, i64)> {
+    let (mut lowest, mut highest) = (i64::MAX, i64::MIN);
     for index in 0..count as u32 {
         let record = Record::take(&mut plain, first_ms)?;
         if record.offset_delta != index || (needs_keys && record.key.is_none()) {
             return None;
         }
+        if record.timestamp != NO_TIMESTAMP {
+            lowest = lowest.min(record.timestamp);
+        }
         highest = highest.max(record.timestamp);
     }
-    plain.is_empty().then_some(highest)
+    plain.is_empty().then_some((lowest, highest))
 }
 
 impl<'a> Record<'a> {
@@ -173,6 +211,12 @@ fn signed_varint(bytes: &mut &[u8]) -> Option<i64> {
     Some((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64))
 }
 
+/// The timestamp of all records of a batch that was written under `LogAppendTime`.
+fn append_time(batch: &StoredBatch) -> Option<i64> {
+    let header = batch.values.first()?.get(..RECORDS_AT)?;
+    (header[TIMESTAMP_TYPE_AT] & APPEND_TIME_BIT != 0).then_some(batch.time_ms as i64)
+}
+
 /// Adds a batch to a fetch. It has no leader epoch, because clients see only committed records, and so need not check
 /// for truncation.
 pub fn write(batch: &StoredBatch, frame: &mut Frame) {
@@ -180,7 +224,16 @@ pub fn write(batch: &StoredBatch, frame: &mut Frame) {
     frame.fields.put_u64(batch.offsets.start);
     frame.fields.put_slice(&bytes[LENGTH_AT..LEADER_EPOCH_AT]);
     frame.fields.put_i32(-1);
-    frame.put_shared(bytes.slice(MAGIC_AT..));
+    let Some(time_ms) = append_time(batch) else {
+        frame.put_shared(bytes.slice(MAGIC_AT..));
+        return;
+    };
+    let (mut header, records) = (bytes[..RECORDS_AT].to_vec(), bytes.slice(RECORDS_AT..));
+    (&mut header[MAX_TIMESTAMP_AT..]).put_i64(time_ms);
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(&header[ATTRIBUTES_AT..]), &records);
+    (&mut header[CHECKSUM_AT..]).put_u32(checksum);
+    frame.fields.put_slice(&header[MAGIC_AT..]);
+    frame.put_shared(records);
 }
 
 pub struct Found {
@@ -192,7 +245,7 @@ impl Found {
     pub fn at(offset: i64) -> Found {
         Found {
             offset,
-            timestamp: -1,
+            timestamp: NO_TIMESTAMP,
         }
     }
 }
@@ -218,11 +271,13 @@ pub async fn find(
     let bytes = &batch.values[0];
     let header = stored_header(bytes).ok_or(ResponseError::CorruptMessage)?;
     let (records, first_offset) = (bytes.slice(RECORDS_AT..), batch.offsets.start);
+    let appended_ms = append_time(&batch);
     let search = move |mut plain: &[u8]| {
         while let Some(record) = Record::take(&mut plain, header.min_timestamp) {
             let offset = first_offset + u64::from(record.offset_delta);
-            if offset >= from && record.timestamp >= wanted {
-                let (offset, timestamp) = (offset as i64, record.timestamp);
+            let timestamp = appended_ms.unwrap_or(record.timestamp);
+            if offset >= from && timestamp >= wanted {
+                let offset = offset as i64;
                 return Some(Found { offset, timestamp });
             }
         }

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use placement_broker::client::cluster::{Group, GroupChange};
 
-pub use topic::{Configs, KNOWS_CLEANUP_POLICY, is_compacted};
+pub use topic::{Configs, KNOWS_CLEANUP_POLICY, rules_of};
 
 use crate::api::check_items;
 use crate::server::Server;

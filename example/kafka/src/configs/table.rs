@@ -1,12 +1,18 @@
 //! Kafka's configs of a topic, with their defaults and the values that this broker can honor.
 
-use crate::records::{BATCH_BYTES_MAX, FUTURE_MS_MAX};
+use crate::records::{BATCH_BYTES_MAX, Rules};
 
 pub const CLEANUP_POLICY: &str = "cleanup.policy";
 pub const RETENTION_MS: &str = "retention.ms";
 pub const RETENTION_BYTES: &str = "retention.bytes";
 pub const DELETE_RETENTION_MS: &str = "delete.retention.ms";
 pub const MIN_ISR: &str = "min.insync.replicas";
+pub const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+pub const TIMESTAMP_AFTER_MS: &str = "message.timestamp.after.max.ms";
+pub const TIMESTAMP_BEFORE_MS: &str = "message.timestamp.before.max.ms";
+pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+/// A value of [`TIMESTAMP_TYPE`].
+pub const LOG_APPEND_TIME: &str = "LogAppendTime";
 /// The items of [`CLEANUP_POLICY`].
 pub const COMPACT: &str = "compact";
 pub const DELETE: &str = "delete";
@@ -26,9 +32,16 @@ pub enum Kind {
         default: i64,
         least: i64,
     },
+    Bounded {
+        default: i64,
+        least: i64,
+        most: i64,
+    },
     Ratio {
         default: f64,
     },
+    /// One of these words, by default the first.
+    Choice(&'static [&'static str]),
     /// False by default.
     Flag,
     /// Another value would promise what this broker does not do.
@@ -40,12 +53,41 @@ const fn number(default: i64, least: i64) -> Kind {
     Kind::Number { default, least }
 }
 
-pub const CONFIGS: [(&str, Kind); 24] = [
+const fn bounded(default: i64, least: i64, most: i64) -> Kind {
+    Kind::Bounded {
+        default,
+        least,
+        most,
+    }
+}
+
+pub const CONFIGS: [(&str, Kind); 29] = [
     (RETENTION_MS, number(7 * DAY_MS, -1)),
     (RETENTION_BYTES, number(-1, -1)),
     (MIN_ISR, Kind::MinIsr),
     (CLEANUP_POLICY, Kind::Cleanup),
     (DELETE_RETENTION_MS, number(DAY_MS, 0)),
+    (
+        MAX_MESSAGE_BYTES,
+        bounded(Rules::DEFAULT.bytes_max, 0, BATCH_BYTES_MAX),
+    ),
+    (TIMESTAMP_AFTER_MS, number(Rules::DEFAULT.future_ms_max, 0)),
+    (TIMESTAMP_BEFORE_MS, number(Rules::DEFAULT.past_ms_max, 0)),
+    (
+        TIMESTAMP_TYPE,
+        Kind::Choice(&["CreateTime", LOG_APPEND_TIME]),
+    ),
+    // Batches keep their producer's codec, since consumers read any.
+    (
+        "compression.type",
+        Kind::Choice(&["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"]),
+    ),
+    ("compression.gzip.level", bounded(-1, -1, 9)),
+    ("compression.lz4.level", bounded(9, 1, 17)),
+    ("compression.zstd.level", bounded(3, -131_072, 22)),
+    // These apply only with remote storage.
+    ("local.retention.bytes", number(-2, -2)),
+    ("local.retention.ms", number(-2, -2)),
     // These tune Kafka's files and its cleaner, and have no effect here.
     ("file.delete.delay.ms", number(60_000, 0)),
     ("index.interval.bytes", number(4_096, 0)),
@@ -58,21 +100,7 @@ pub const CONFIGS: [(&str, Kind); 24] = [
     // Every value is kept, because each write is synced before its response.
     ("flush.messages", number(i64::MAX, 1)),
     ("flush.ms", number(i64::MAX, 0)),
-    ("compression.type", Kind::FixedText("producer")),
     ("max.compaction.lag.ms", Kind::FixedNumber(i64::MAX)),
-    (
-        "max.message.bytes",
-        Kind::FixedNumber(BATCH_BYTES_MAX as i64),
-    ),
-    (
-        "message.timestamp.after.max.ms",
-        Kind::FixedNumber(FUTURE_MS_MAX),
-    ),
-    (
-        "message.timestamp.before.max.ms",
-        Kind::FixedNumber(i64::MAX),
-    ),
-    ("message.timestamp.type", Kind::FixedText("CreateTime")),
     ("min.compaction.lag.ms", Kind::FixedNumber(0)),
     ("remote.storage.enable", Kind::FixedText("false")),
     ("unclean.leader.election.enable", Kind::FixedText("false")),
@@ -97,7 +125,9 @@ impl Kind {
             Kind::Cleanup => DELETE.to_owned(),
             Kind::MinIsr => (replicas / 2 + 1).to_string(),
             Kind::Number { default, .. } | Kind::FixedNumber(default) => default.to_string(),
+            Kind::Bounded { default, .. } => default.to_string(),
             Kind::Ratio { default } => default.to_string(),
+            Kind::Choice(words) => words[0].to_owned(),
             Kind::Flag => false.to_string(),
             Kind::FixedText(text) => text.to_owned(),
         }
@@ -118,6 +148,12 @@ impl Kind {
             (Kind::Number { least, .. }, Ok(number)) if number >= least => Ok(number.to_string()),
             (Kind::Number { least: -1, .. }, _) => Err("use a number, or -1".to_owned()),
             (Kind::Number { least, .. }, _) => Err(format!("use a number of at least {least}")),
+            (Kind::Bounded { least, most, .. }, Ok(number)) if (least..=most).contains(&number) => {
+                Ok(number.to_string())
+            }
+            (Kind::Bounded { least, most, .. }, _) => Err(format!("use {least} to {most}")),
+            (Kind::Choice(words), _) if words.contains(&value) => Ok(value.to_owned()),
+            (Kind::Choice(words), _) => Err(format!("use one of {}", words.join(", "))),
             (Kind::Ratio { .. }, _) => match value.parse::<f64>() {
                 Ok(ratio @ 0.0..=1.0) => Ok(ratio.to_string()),
                 _ => Err("use 0 to 1".to_owned()),

@@ -11,9 +11,11 @@ use placement_broker::RetentionLimit;
 use placement_broker::client::cluster::{Group, GroupSettings, Layout, NewGroup, Policy};
 
 use super::table::{
-    self, CLEANUP_POLICY, COMPACT, CONFIGS, DELETE, DELETE_RETENTION_MS, Kind, MIN_ISR,
-    RETENTION_BYTES, RETENTION_MS,
+    self, CLEANUP_POLICY, COMPACT, CONFIGS, DELETE, DELETE_RETENTION_MS, Kind, LOG_APPEND_TIME,
+    MAX_MESSAGE_BYTES, MIN_ISR, RETENTION_BYTES, RETENTION_MS, TIMESTAMP_AFTER_MS,
+    TIMESTAMP_BEFORE_MS, TIMESTAMP_TYPE,
 };
+use crate::records::{BATCH_BYTES_MAX, Rules};
 use crate::topics::{Refusal, refuse};
 
 /// The label of a broker that knows `cleanup.policy`. Version 0.8.0 takes a broker without it for an older one.
@@ -34,9 +36,23 @@ pub struct Configs {
     own: BTreeMap<&'static str, String>,
 }
 
-/// Whether the records of a group need keys.
-pub fn is_compacted(layout: &Layout, group: u32) -> bool {
-    tombstone_lifetime_ms(layout.settings.get(&group)).is_some()
+/// What a group asks of its batches. This runs for each batch, so it does not build the group's [`Configs`].
+pub fn rules_of(layout: &Layout, group: u32) -> Rules {
+    let settings = layout.settings.get(&group);
+    let mut rules = Rules {
+        needs_keys: tombstone_lifetime_ms(settings).is_some(),
+        ..Rules::DEFAULT
+    };
+    for (name, value) in settings.into_iter().flat_map(|settings| &settings.values) {
+        match (name.strip_prefix(PREFIX), value.parse::<i64>()) {
+            (Some(MAX_MESSAGE_BYTES), Ok(bytes @ 0..=BATCH_BYTES_MAX)) => rules.bytes_max = bytes,
+            (Some(TIMESTAMP_AFTER_MS), Ok(limit_ms @ 0..)) => rules.future_ms_max = limit_ms,
+            (Some(TIMESTAMP_BEFORE_MS), Ok(limit_ms @ 0..)) => rules.past_ms_max = limit_ms,
+            (Some(TIMESTAMP_TYPE), _) => rules.uses_append_time = value == LOG_APPEND_TIME,
+            _ => {}
+        }
+    }
+    rules
 }
 
 /// Absent unless the library compacts a group with these settings.

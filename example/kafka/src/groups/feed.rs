@@ -12,12 +12,11 @@ use placement_broker::{Broker, StoredBatch};
 use prost::Message;
 
 use super::offsets::Change;
-use crate::records::BATCH_BYTES_MAX;
 
 /// More than the partitions of one request.
 pub const SLOT: u64 = 1 << 15;
 /// The records of one command end at this size, since each repeats the group's name.
-const BYTES_MAX: usize = 8 * BATCH_BYTES_MAX;
+const BYTES_MAX: usize = 8 << 20;
 /// The versions of Kafka's keys and values.
 const COMMIT_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;

@@ -1,0 +1,78 @@
+"""What MirrorMaker and Kafka's tools need when they copy topics and groups to the example."""
+
+import time
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, Consumer, KafkaError, Producer, TopicPartition
+
+from kafka_compaction import QUICK
+from kafka_configs import in_effect
+from kafka_fleet import CONFIG, Fleet, read, refusal, write
+from kafka_wire import Connection, batch, record
+from rig import DEADLINE_S, until
+
+TOPIC = "news"
+LARGEST_BATCH = (32 << 20) - 1_024
+HOUR_MS = 3_600_000
+
+
+def now_ms() -> int:
+    return int(time.time() * 1_000)
+
+
+def copied_configs_are_honored(directory: Path) -> None:
+    fleet = Fleet(directory)
+    fleet.ctl("cluster balance manual")
+    copied = {"cleanup.policy": "compact", "compression.type": "lz4", "compression.lz4.level": "12"}
+    fleet.create("copy", 1, copied)
+    assert "retention" not in in_effect(fleet, "copy")
+    assert copied.items() <= fleet.configs("copy").items()
+
+    assert refusal(partial(fleet.create, TOPIC, 1, {"max.message.bytes": str(LARGEST_BATCH + 1)})) == "INVALID_CONFIG"
+    fleet.create(TOPIC, 1, {"max.message.bytes": str(LARGEST_BATCH)})
+    large = bytes(LARGEST_BATCH - 100)
+    write(TOPIC, {1: large}, {"message.max.bytes": 2 * LARGEST_BATCH})
+    assert [len(message.value()) for message in read(TOPIC)] == [len(large)]
+
+    limits = {"message.timestamp.before.max.ms": str(HOUR_MS), "message.timestamp.after.max.ms": str(3 * HOUR_MS)}
+    fleet.alter(TOPIC, limits | {"max.message.bytes": str(len(batch()))})
+    leader = Connection(fleet.leader(TOPIC))
+    longer = batch(records=record(0, b"values"), first_ms=now_ms())
+    until("the lower limit", lambda: leader.produce(TOPIC, longer)[0] == KafkaError.MSG_SIZE_TOO_LARGE)
+    for hours, error in ((-2, KafkaError.INVALID_TIMESTAMP), (0, 0), (2, 0), (4, KafkaError.INVALID_TIMESTAMP)):
+        assert leader.produce(TOPIC, batch(first_ms=now_ms() + hours * HOUR_MS))[0] == error, hours
+
+
+def append_time_replaces_the_timestamps_of_producers(directory: Path) -> None:
+    def report(_error: object, message: Any) -> None:
+        reported.append((message.offset(), message.timestamp()))
+
+    def shown() -> list[tuple[int, tuple[int, int]]]:
+        return [(message.offset(), message.timestamp()) for message in read(TOPIC)]
+
+    fleet = Fleet(directory)
+    fleet.create(TOPIC, 1, QUICK | {"message.timestamp.type": "LogAppendTime", "min.compaction.lag.ms": "0"})
+    producer = Producer(CONFIG | {"linger.ms": 1_000, "enable.idempotence": True})
+    producer.list_topics(TOPIC, DEADLINE_S)
+    reported: list[tuple[int, tuple[int, int]]] = []
+    start_ms = now_ms()
+    for keys, timestamp in (("aab", 1_000), ("cd", start_ms + 9 * HOUR_MS)):
+        for key in keys:
+            producer.produce(TOPIC, b"value", key, 0, report, timestamp=timestamp)
+        assert producer.flush(DEADLINE_S) == 0
+        time.sleep(0.05)
+    assert [(offset, kind) for offset, (kind, _) in reported] == [(it, TIMESTAMP_LOG_APPEND_TIME) for it in range(5)]
+    times = [time_ms for _, (_, time_ms) in reported]
+    assert start_ms - 1_000 < times[0] < times[3] < now_ms() + 1_000, times
+    until("the compacted batch with its time", lambda: shown() == reported[1:])
+    consumer = Consumer(CONFIG | {"group.id": "times"})
+    for timestamp, offset in ((times[0], 1), (times[3], 3), (times[4] + 1, -1)):
+        assert consumer.offsets_for_times([TopicPartition(TOPIC, 0, timestamp)])[0].offset == offset
+
+
+TESTS = (
+    copied_configs_are_honored,
+    append_time_replaces_the_timestamps_of_producers,
+)
