@@ -270,6 +270,41 @@ mod slow {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn health_names_the_command_that_gives_up_the_lost_records_of_the_only_replica()
+    -> Result<()> {
+        let mut fleet = Fleet::start().await?;
+        // Without a pass, the largest file is a segment of the log.
+        let flags = "compaction=1s --setting compaction.min_lag=1h --replicas 1";
+        let mut table = fleet.create("single", flags).await?;
+        fleet.update(&mut table, 0..KEYS).await?;
+        let shard = table.shard;
+        let shown = fleet.center.ctl().run("shard show single/0 -o json")?;
+        let leader = serde_json::from_str::<serde_json::Value>(&shown)?["leader"].as_u64();
+        let owner = leader.context("a leader")? as u32;
+        // A start moves all records from the write-ahead log to their segments.
+        fleet.stop(owner).await?;
+        fleet.spawn(owner).await?;
+        fleet.stop(owner).await?;
+        let size = |path: &PathBuf| path.metadata().map_or(0, |file| file.len());
+        let largest = fleet.segments(owner, shard).into_iter().max_by_key(size);
+        let path = largest.context("a segment")?;
+        let mut bytes = fs::read(&path)?;
+        // This byte is in a value of the first batch, which later ones have replaced.
+        bytes[1_500] ^= 1;
+        fs::write(path, bytes)?;
+        fleet.spawn(owner).await?;
+
+        let line = "shard give-up single/0 --offsets 0..30";
+        fleet.await_health(|health| health.contains(line)).await?;
+        let ctl = fleet.center.ctl();
+        ctl.run(line)?;
+        ensure!(load(&fleet.any().anywhere(DEADLINE), shard).await? == table.state);
+        let (code, text) = ctl.outcome(line)?;
+        ensure!(code == 1 && text.contains("no lost records"), text);
+        Ok(())
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn compactor_that_panics_stops_only_its_shard_and_shows_in_health() -> Result<()> {
         let fleet = Fleet::start().await?;
         fleet.compactor.0.store(true, Relaxed);

@@ -70,6 +70,16 @@ pub(crate) enum Warning {
     WrongClock(Skew),
     /// No replica can read some records of the shard.
     LostRecords(Corruption),
+    /// The same in a compacted shard, with the command that gives those records up.
+    LostKeys {
+        cause: Corruption,
+        command: String,
+    },
+    /// No replica supplies some records of a compacted shard, but that on broker `node` may have them.
+    UnsuppliedKeys {
+        cause: Corruption,
+        node: u32,
+    },
     ExcludedFollower(LacksBatches),
     /// A broker that this one replicates with is of a release before 0.8.0.
     OutdatedPeer {
@@ -111,7 +121,7 @@ impl Condition {
             Condition::Rebuilding => "rebuilding its state".to_owned(),
             Condition::Verifying => Detail::Verifying.to_string(),
             Condition::Warning(warning) => {
-                let warning = detail::Warning::new(&warning.finding(), warning.remedy());
+                let warning = detail::Warning::new(&warning.finding(), &warning.remedy());
                 Detail::Warning(Box::new(warning)).to_string()
             }
             Condition::Ready => String::new(),
@@ -150,7 +160,14 @@ impl Warning {
                 )
             }
             Warning::WrongClock(skew) => format!("its {skew}"),
-            Warning::LostRecords(cause) => format!("{cause}, and no other supplies the records"),
+            Warning::LostRecords(cause) | Warning::LostKeys { cause, .. } => {
+                format!("{cause}, and no other supplies the records")
+            }
+            Warning::UnsuppliedKeys { cause, node } => {
+                format!(
+                    "{cause}, and no other supplies the records, although broker {node} may have them"
+                )
+            }
             Warning::ExcludedFollower(cause) => {
                 format!("a follower gets no records, because {}", cause.finding())
             }
@@ -173,8 +190,8 @@ impl Warning {
         }
     }
 
-    fn remedy(&self) -> &'static str {
-        match self {
+    fn remedy(&self) -> String {
+        let remedy = match self {
             Warning::CannotStore(_) => "free space or inodes, or repair the disk",
             Warning::BrokenLink { .. } => {
                 "check that broker's disk, and that it can reach the leader's replication address"
@@ -191,13 +208,22 @@ impl Warning {
             Warning::LostRecords(_) => {
                 "restore that file, or let them expire; never restore a shorter copy"
             }
+            Warning::LostKeys { command, .. } => {
+                return format!(
+                    "give them up with {command}, after which their keys may have older values, or none"
+                );
+            }
+            Warning::UnsuppliedKeys { .. } => {
+                "start that broker, or remove it if it is gone for good"
+            }
             Warning::ExcludedFollower(_) => LacksBatches::REMEDY,
             Warning::OutdatedPeer { .. } => {
                 "upgrade every broker to 0.8.0 first, or stop all brokers and start them on the new version"
             }
             Warning::SnapshotOverdue => "check its `snapshot`, and that all replicas keep batches",
             Warning::MachineBehind => "if that lasts, slow the clients or speed up `apply`",
-        }
+        };
+        remedy.to_owned()
     }
 }
 

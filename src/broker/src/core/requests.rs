@@ -189,6 +189,21 @@ impl Core {
         leading.delete(deletion)
     }
 
+    /// See [`Leading::give_up`]. A leader without a lease gives nothing up, because it may not know all replicas.
+    pub(crate) fn give_up(
+        &mut self,
+        id: ShardId,
+        ranges: &[Range<u64>],
+        is_repeat: bool,
+        authority: Authority,
+    ) -> Result<bool, Error> {
+        let mut leading = serving(&mut self.replicas, &mut self.context, id, authority)?;
+        if !authority.is_leased() {
+            return Err(Unavailable::LeaseExpired.error());
+        }
+        leading.give_up(ranges, is_repeat)
+    }
+
     /// The first offset that clients could read of a replica.
     pub(crate) fn first_offset(&self, id: ShardId) -> u64 {
         let replica = self.replicas.get(&key(id));

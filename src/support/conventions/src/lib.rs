@@ -6,6 +6,7 @@ pub mod bound;
 pub mod compaction;
 pub mod crash;
 pub mod detail;
+pub mod give_up;
 pub mod labels;
 pub mod refusal;
 pub mod remedy;

@@ -11,6 +11,7 @@
 //! | `versions` | which version of the application the shard's commands may need |
 //! | `deletions` | an application's deletion of the first records |
 //! | `compaction` | how far the replicas clean their logs, and when tombstones go |
+//! | `lost` | which records of a compacted shard an administrator may give up |
 //! | `rounds` | commits and answers that a lease does not cover |
 //! | `isr`, `proposals` | who is in sync, and the reports to the center |
 //! | `reads`, `repair`, `copies`, `seal` | clients' reads, corruption, learners, and the end of an elastic shard |
@@ -21,6 +22,7 @@ mod compaction;
 mod copies;
 mod deletions;
 mod isr;
+mod lost;
 mod positions;
 mod progress;
 mod proposals;
@@ -34,6 +36,7 @@ mod versions;
 
 use self::append::LastTimes;
 pub(crate) use self::deletions::Deletion;
+pub(crate) use self::lost::Loss;
 use self::progress::{Control, Progress};
 use self::proposals::Proposals;
 pub(super) use self::repair::VERIFY_BYTES;

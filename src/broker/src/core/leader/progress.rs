@@ -1,6 +1,7 @@
 //! The leader's view of one follower: how far its log matches, what is in flight to it, and which lane it takes.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use mutants::mutant;
 use placement_client::cluster::IsrMember;
@@ -37,6 +38,8 @@ pub(crate) struct Progress {
     pub(super) gap_support: GapSupport,
     /// The follower's log cannot go on with this leader's compacted one, and has to start over.
     pub(super) is_stale: bool,
+    /// The corrupt ranges for which the follower has lately requested patches, each with the time of the request.
+    pub(super) requests: Vec<(Range<u64>, u64)>,
     /// When the follower was last sent the table of producers for its cleaned records.
     pub(super) producers_sent_ms: u64,
     /// The follower has said that it is in a later leader epoch, under another leader or none.

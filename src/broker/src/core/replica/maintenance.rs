@@ -158,6 +158,9 @@ impl Replica {
     pub(crate) fn receive_patch(&mut self, from: u32, patch: Patch, context: &mut Context) {
         let Patch { begin, end, .. } = patch;
         if patch.records.is_empty() && patch.cleaned_records.is_empty() {
+            if let Some(mut leading) = self.leading(context) {
+                leading.note_patch_request(from, begin..end);
+            }
             let (link, task) = (
                 self.assignment.link_to(from),
                 PatchTask::Supply { begin, end },

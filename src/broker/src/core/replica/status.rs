@@ -9,6 +9,7 @@ use crate::cause::MachineFault;
 use crate::core::condition::{Condition, Fault, Warning};
 use crate::core::context::Context;
 use crate::core::key::key;
+use crate::core::leader::Loss;
 use crate::core::node::known_groups::KnownGroups;
 
 impl Replica {
@@ -43,16 +44,12 @@ impl Replica {
         }
         let compaction = || {
             let fault = self.compaction_fault(context)?;
-            let ShardId { group, number } = self.log.id();
-            let name = names
-                .name(group)
-                .map_or_else(|| format!("#{group}"), str::to_owned);
-            let shard = format!("{name}/{number}");
+            let shard = self.name(names);
             Some(Warning::Compaction { shard, fault })
         };
         // A fault of compaction can be in every shard, and must not hide one of the whole broker.
         match self
-            .warning(context)
+            .warning(names, context)
             .or_else(|| broker_warning.take())
             .or_else(compaction)
         {
@@ -95,15 +92,33 @@ impl Replica {
         needs_successor.then_some(Fault::Isolated)
     }
 
+    /// The shard, as `GROUP/NUMBER`.
+    fn name(&self, names: &KnownGroups) -> String {
+        let ShardId { group, number } = self.log.id();
+        match names.name(group) {
+            Some(name) => format!("{name}/{number}"),
+            None => format!("#{group}/{number}"),
+        }
+    }
+
     /// The replica's own warning, if any.
-    fn warning(&self, context: &Context) -> Option<Warning> {
+    fn warning(&self, names: &KnownGroups, context: &Context) -> Option<Warning> {
         if context.reads.stuck.contains(&key(self.log.id())) {
             return Some(Warning::ReadStuck);
         }
         if let Some(cause) = self.log.lasting_corruption(context.now_ms)
             && self.has_lost_records(context)
+            && let Some(leader) = self.leader()
         {
-            return Some(Warning::LostRecords(cause.clone()));
+            let cause = cause.clone();
+            return Some(match leader.loss(&self.assignment, &self.log, context) {
+                Loss::None => Warning::LostRecords(cause),
+                Loss::MayBeOn(node) => Warning::UnsuppliedKeys { cause, node },
+                Loss::Certain(offsets) => Warning::LostKeys {
+                    cause,
+                    command: offsets.command(&self.name(names)),
+                },
+            });
         }
         self.leader()
             .and_then(|leader| leader.excluded_follower(&self.assignment, &self.log, context))

@@ -16,6 +16,7 @@ mod episodes;
 mod faults;
 mod lags;
 mod layouts;
+mod lost_keys;
 mod outages;
 mod partitions;
 mod pressure;

@@ -7,6 +7,7 @@ pub(super) mod connections;
 mod deletions;
 mod forwarding;
 mod lookup;
+mod lost_records;
 pub(super) mod membership;
 mod metrics;
 pub(super) mod proposals;

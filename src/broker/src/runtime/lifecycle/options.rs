@@ -308,7 +308,8 @@ impl Options {
         self
     }
 
-    /// Ignores broadcasts and rolling restarts, for a broker whose supervisor handles them.
+    /// Ignores broadcasts and rolling restarts, for a broker whose supervisor handles them. That includes the broadcast
+    /// of `placement-ctl shard give-up`.
     pub fn without_fleet_commands(mut self) -> Options {
         self.on_broadcast = None;
         self

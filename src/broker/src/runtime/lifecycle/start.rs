@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conventions::give_up;
 use conventions::labels::{PROGRAM_VERSION, REPLICATION_LISTENER, SERVES_WITHOUT_CENTER};
 use placement_client::Client;
 use placement_client::broker::{Broker as Session, DataDirectory, FleetCommand};
@@ -234,6 +235,7 @@ impl Broker {
         if let Some(handler) = options.on_broadcast {
             tasks.spawn(handle_fleet_commands(
                 Arc::clone(&session),
+                broker.clone(),
                 handler,
                 Arc::clone(&restart),
             ));
@@ -390,6 +392,7 @@ async fn register(
 
 async fn handle_fleet_commands(
     session: Arc<Session>,
+    broker: Broker,
     handler: OnBroadcast,
     restart: Arc<Notify>,
 ) -> Result<!, Error> {
@@ -403,9 +406,13 @@ async fn handle_fleet_commands(
                 let subject = request.subject().to_owned();
                 let payload = request.payload().to_owned();
                 let runtime = tokio::runtime::Handle::current();
-                let outcome = pool::spawn_within(&runtime, move || handler(id, &subject, &payload))
-                    .await
-                    .unwrap_or_else(|panic| Err(panic.to_string()));
+                let outcome = if subject == give_up::SUBJECT {
+                    broker.answer_give_up(&payload).await
+                } else {
+                    pool::spawn_within(&runtime, move || handler(id, &subject, &payload))
+                        .await
+                        .unwrap_or_else(|panic| Err(panic.to_string()))
+                };
                 if let Err(error) = request.answer(outcome).await {
                     log::warn!(target: log_target::LIFECYCLE, "cannot answer a broadcast: {error}");
                 }

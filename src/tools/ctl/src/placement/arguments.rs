@@ -343,6 +343,9 @@ pub enum ShardCommand {
         after_help = "Examples:\n  placement-ctl shard recover orders/17 --copy 3\n  placement-ctl shard recover --all --dry-run"
     )]
     Recover(Recover),
+    /// Give up records of a compacted shard that no replica can read; their keys may get older values back
+    #[command(after_help = "Example:\n  placement-ctl shard give-up profiles/2 --offsets 500..530")]
+    GiveUp(super::give_up::GiveUp),
     #[command(flatten)]
     Elastic(super::elastic::ElasticCommand),
 }

@@ -72,6 +72,9 @@ pub fn question(
         PlacementCommand::Shard(Shard {
             command: ShardCommand::Elastic(command),
         }) => Ok(command.question()),
+        PlacementCommand::Shard(Shard {
+            command: ShardCommand::GiveUp(options),
+        }) => Ok(Some(options.question())),
         PlacementCommand::Consumer { command } => Ok(command.question()),
         PlacementCommand::Node(Node {
             command: BrokerCommand::Remove { node, force },

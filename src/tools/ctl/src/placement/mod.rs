@@ -7,6 +7,7 @@ mod consumers;
 mod coordination;
 mod copy_limits;
 mod elastic;
+mod give_up;
 mod groups;
 mod health;
 mod intents;

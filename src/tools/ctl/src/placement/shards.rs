@@ -73,6 +73,7 @@ pub async fn run(client: &Client, output: &Output, Shard { command }: &Shard) ->
         }
         ShardCommand::Elastic(command) => command.run(&cluster_api).await,
         ShardCommand::Recover(options) => recover::run(&cluster_api, options),
+        ShardCommand::GiveUp(options) => options.run(&cluster_api).await,
     }
 }
 

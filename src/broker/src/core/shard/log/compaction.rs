@@ -154,7 +154,7 @@ impl ReplicaLog {
         self.store_marks(marks, None, context)
     }
 
-    fn store_marks(
+    pub(super) fn store_marks(
         &mut self,
         marks: CompactionMarks,
         producers: Option<ProducerTable>,

@@ -9,6 +9,7 @@
 mod ages;
 mod compaction;
 mod floor;
+mod lost;
 mod reads;
 mod recent;
 mod repair;
