@@ -16,6 +16,7 @@ use super::context::Context;
 use super::event::Event;
 use super::key::Key;
 use super::message::GapSupport;
+use super::node::disks::DefaultLag;
 use super::replica::Replica;
 use super::shard::log::{Goal, ReplicaLog};
 use crate::cause::CompactionFault;
@@ -374,6 +375,29 @@ impl Core {
     /// Like [`Options::compactor`](crate::Options::compactor). The driver then runs [`Core::take_cleaning`].
     pub(crate) fn set_compactor(&mut self, compactor: Arc<dyn Compactor>) {
         self.context.compactor = Some(compactor);
+    }
+
+    /// Like [`Options::default_min_lag`](crate::Options::default_min_lag).
+    pub(crate) fn set_default_lag(&mut self, lag: Option<DefaultLag>) {
+        self.context.disks.default_lag = lag;
+    }
+
+    /// Passes in the size of the broker's disk, a part of which the default lag may take.
+    pub(crate) fn set_disk_capacity(&mut self, bytes: u64) {
+        self.context.disks.capacity_bytes = Some(bytes);
+    }
+
+    /// Divides that part among the replicas to which the default lag applies.
+    pub(super) fn share_disk(&mut self) {
+        let replicas = self.replicas.values().filter(|replica| {
+            let compaction = &replica.log.compaction;
+            replica.is_assigned()
+                && compaction.lifetime_ms.is_some()
+                && compaction.least_lag_ms.is_none()
+        });
+        let sizes = replicas.map(|replica| replica.log.uncleaned_bytes(&self.context));
+        let sizes = Vec::from_iter(sizes);
+        self.context.disks.share(sizes);
     }
 
     /// Lets passes spill the keys that do not fit in their memory.

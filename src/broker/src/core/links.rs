@@ -11,6 +11,7 @@ use super::message::{
     Departure, Envelope, GapSupport, LEVEL, MESSAGE_BYTES, Message, PATCH_BYTES, RetentionSetting,
     Sender, entry_bytes,
 };
+use super::node::disks::Room;
 use super::node::lease::Lease;
 use super::node::outbox::{Lane, Link};
 use super::node::settings::Setting;
@@ -52,7 +53,8 @@ impl Core {
             has_lease: context.leases.own == Lease::Held,
             always_confirms: context.leases.options.always_confirms,
             is_deaf: context.silences.is_deaf_to(node),
-            is_disk_full: context.disks.is_full,
+            is_disk_full: context.disks.own.is_full,
+            share_bytes: context.disks.own.share_bytes,
             ..Envelope::default()
         };
         let mut bytes = 0;
@@ -133,6 +135,7 @@ impl Core {
             is_deaf,
             gap_support: _,
             is_disk_full,
+            share_bytes,
         } = message.0;
         if to != self.context.me {
             return;
@@ -145,7 +148,11 @@ impl Core {
         if let Some(pause_ms) = self.context.silences.record_message(from, is_deaf) {
             self.context.record_stall(from.node, pause_ms);
         }
-        self.context.disks.record_message(from.node, is_disk_full);
+        let room = Room {
+            is_full: is_disk_full,
+            share_bytes,
+        };
+        self.context.disks.record_message(from.node, room);
         if !positions.is_empty() {
             self.context.contacts.record_message(from.node, wall_ms);
         }

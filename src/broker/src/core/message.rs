@@ -77,6 +77,9 @@ pub(crate) struct Envelope {
     /// Whether the sender's disk is full, so that all its compacted logs need a pass.
     #[prost(bool, tag = "13")]
     pub(super) is_disk_full: bool,
+    /// The most that a default lag may keep of each shard on the sender's disk, if that disk sets a limit.
+    #[prost(uint64, optional, tag = "14")]
+    pub(super) share_bytes: Option<u64>,
 }
 
 /// How far a broker takes part in compaction.

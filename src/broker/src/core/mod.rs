@@ -72,6 +72,7 @@ pub use message::Message;
 pub(crate) use message::{Beat, Entry, Envelope};
 pub(crate) use metrics::Snapshot;
 pub(crate) use node::authority::Authority;
+pub(crate) use node::disks::DefaultLag;
 pub(crate) use node::lease::Lease;
 pub(crate) use node::outbox::Lane;
 pub use node::outbox::Link;
@@ -217,6 +218,7 @@ impl Core {
     /// replicas, so pass the earlier of your own time and
     /// [the center's](placement_client::broker::ShardReporter::center_time_ms), and the later one to [`Core::append`].
     pub fn expire(&mut self, time_ms: u64) {
+        self.share_disk();
         let context = &mut self.context;
         let confirmed_ms = context.clocks.confirmed_ms(time_ms, &context.contacts);
         for replica in self.replicas.values_mut() {

@@ -39,7 +39,7 @@ impl Core {
         let assigned = self.replicas.values().find(|replica| replica.is_assigned());
         let error =
             assigned.and_then(|replica| self.context.storage.append(replica.log.id(), &[]).err());
-        self.context.disks.is_full = error.as_ref().is_some_and(is_full);
+        self.context.disks.own.is_full = error.as_ref().is_some_and(is_full);
         self.probe_error = error.map(|error| error.to_string());
     }
 

@@ -146,9 +146,9 @@ impl Leading<'_> {
     fn needs_room(&self, target: u64) -> bool {
         let disks = &self.context.disks;
         self.log.is_failing()
-            || disks.is_full
+            || disks.own.is_full
             || self.leader.followers.iter().any(|progress| {
-                (progress.is_failing() || disks.is_peer_full(progress.node()))
+                (progress.is_failing() || disks.peer(progress.node()).is_full)
                     && progress.position.end > target
                     && self.assignment.has_replica_on(progress.node())
             })

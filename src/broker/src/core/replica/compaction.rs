@@ -6,6 +6,7 @@ use super::Replica;
 use crate::cause::CompactionFault;
 use crate::core::context::Context;
 use crate::core::message::GapSupport;
+use crate::core::node::disks::Room;
 use crate::core::node::settings::Settings;
 use crate::core::shard::log::Hold;
 
@@ -44,7 +45,7 @@ impl Replica {
         let absent = unheard.filter(|node| self.leader().is_some() && !context.peer(*node).is_live);
         let obstacle = obstacle.or(absent.map(CompactionFault::Unheard));
         let hold = if is_wanted {
-            self.hold()
+            self.hold(context)
         } else {
             Hold::default()
         };
@@ -66,11 +67,30 @@ impl Replica {
         compaction.failure.take_if(|_| !is_due);
     }
 
-    /// Which records the least lag keeps from the cleaner.
-    fn hold(&self) -> Hold {
+    /// Which records the least lag keeps from the cleaner. Unlike a lag in the group's settings, the default one yields
+    /// to the greatest lag, and to the disk of each live replica.
+    fn hold(&self, context: &Context) -> Hold {
+        let (compaction, disks) = (&self.log.compaction, &context.disks);
+        let (None, Some(default)) = (compaction.least_lag_ms, disks.default_lag) else {
+            return Hold {
+                lag_ms: compaction.least_lag_ms.unwrap_or(0),
+                bytes_max: u64::MAX,
+            };
+        };
+        let others = self
+            .other_replicas(context)
+            .filter(|node| context.peer(*node).is_live);
+        let rooms = others.map(|node| disks.peer(node)).chain([disks.own]);
+        let bytes_max = rooms
+            .map(Room::recent_bytes_max)
+            .fold(default.shard_bytes_max, u64::min);
+        if bytes_max == 0 {
+            return Hold::default();
+        }
+        let greatest_ms = compaction.greatest_lag_ms.unwrap_or(u64::MAX);
         Hold {
-            lag_ms: self.log.compaction.least_lag_ms.unwrap_or(0),
-            bytes_max: u64::MAX,
+            lag_ms: default.lag_ms.min(greatest_ms / 2),
+            bytes_max,
         }
     }
 
@@ -145,7 +165,7 @@ impl Replica {
         let (log, wait_ms) = (&self.log, self.compaction_wait_ms(context));
         let has_grown = log.bytes(context) >= log.compaction.bytes_when_due + log.due_bytes() / 2;
         let hurry_ms = HURRY_MS.min(log.compaction.greatest_lag_ms.unwrap_or(u64::MAX) / 8);
-        context.disks.is_full || wait_ms >= hurry_ms || wait_ms >= DELAYED_MS && has_grown
+        context.disks.own.is_full || wait_ms >= hurry_ms || wait_ms >= DELAYED_MS && has_grown
     }
 
     /// For how long a pass has been due.

@@ -4,9 +4,10 @@ use conventions::compaction::{MAX_LAG, MIN_LAG};
 
 use super::Checked;
 use super::center::GROUP;
-use super::cleaner::{delete, quiet, update};
+use super::cleaner::{core_of, delete, quiet, update};
 use super::compaction::LIFETIME;
 use super::world::World;
+use crate::core::DefaultLag;
 
 /// A quiet cluster whose group has this setting too.
 fn quiet_with(lifetime: &str, name: &str, value: &str) -> World {
@@ -79,4 +80,38 @@ fn pass_that_misses_the_greatest_lag_is_reported() -> Checked {
     world.run(12_000)?;
     assert!(world.is_reported("due for longer than compaction.max_lag"));
     Ok(())
+}
+
+/// Whether a cluster with a default lag of an hour keeps 40 records of 56 bytes for 15 seconds, once it is `changed`.
+fn default_lag_keeps_all(shard_bytes_max: u64, changed: fn(&mut World)) -> bool {
+    let mut world = quiet(LIFETIME);
+    for node in 1..=3 {
+        core_of(&mut world, node).set_default_lag(Some(DefaultLag {
+            lag_ms: 3_600_000,
+            shard_bytes_max,
+        }));
+    }
+    world.run(1_000).unwrap();
+    for _ in 0..10 {
+        update(&mut world, 0..4).unwrap();
+    }
+    changed(&mut world);
+    world.run(15_000).unwrap();
+    holders(&world, 0) > 0
+}
+
+#[test]
+fn default_lag_yields_to_its_sizes_to_a_full_disk_and_to_the_settings() {
+    assert!(default_lag_keeps_all(3_000, |world| core_of(world, 2).set_disk_capacity(30_000)));
+    assert!(!default_lag_keeps_all(1_000, |_| {}));
+    // Broker 2 follows.
+    let changes: [fn(&mut World); 4] = [
+        |world| core_of(world, 2).set_disk_capacity(10_000),
+        |world| world.machine(2).disk.0.lock().is_full = true,
+        |world| world.change_setting(MIN_LAG, Some("0s")),
+        |world| world.change_setting(MAX_LAG, Some("10s")),
+    ];
+    for (index, change) in changes.into_iter().enumerate() {
+        assert!(!default_lag_keeps_all(3_000, change), "change {index}");
+    }
 }

@@ -11,7 +11,7 @@ use placement_client::broker::Registration;
 use placement_client::cluster::{NewGroup, Resources};
 
 use super::duties::LeaderTask;
-use crate::core::UnknownProducers;
+use crate::core::{DefaultLag, UnknownProducers};
 use crate::runtime::api::relay::OnCall;
 use crate::state_machine::Binding;
 use crate::{Broker, Compactor, Error, ShardId, StateMachine};
@@ -51,6 +51,7 @@ pub struct Options {
     pub(super) machines: Vec<Binding>,
     pub(super) version: u32,
     pub(super) compactor: Option<Arc<dyn Compactor>>,
+    pub(super) default_lag: Option<DefaultLag>,
     pub(super) groups: Vec<NewGroup>,
     pub(super) leader_tasks: Vec<LeaderTask>,
     pub(super) on_call: Option<OnCall>,
@@ -80,6 +81,7 @@ impl Options {
             machines: Vec::new(),
             version: 0,
             compactor: None,
+            default_lag: None,
             groups: Vec::new(),
             leader_tasks: Vec::new(),
             on_call: None,
@@ -247,6 +249,19 @@ impl Options {
     /// [supports that](crate::Log::compaction).
     pub fn compactor(mut self, compactor: impl Compactor) -> Options {
         self.compactor = Some(Arc::new(compactor));
+        self
+    }
+
+    /// The least lag of the compacted groups without the setting `compaction.min_lag`: their records stay as they are
+    /// for this long. By default there is none. Give every broker the same values.
+    ///
+    /// Unlike the setting, this lag keeps at most `shard_bytes_max` of each shard, a tenth of each replica's disk in
+    /// all, and nothing on a full disk. It is at most half of a group's `compaction.max_lag`.
+    pub fn default_min_lag(mut self, lag: Duration, shard_bytes_max: u64) -> Options {
+        self.default_lag = Some(DefaultLag {
+            lag_ms: lag.as_millis().try_into().unwrap_or(u64::MAX),
+            shard_bytes_max,
+        });
         self
     }
 

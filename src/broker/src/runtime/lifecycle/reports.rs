@@ -243,6 +243,10 @@ pub(super) async fn load(
             .map_err(Error::cannot("measure the disk"))?
         {
             Ok(report) => {
+                let disk_bytes = report.capacity.disk_bytes;
+                calls
+                    .call(move |state| state.core.set_disk_capacity(disk_bytes))
+                    .await?;
                 session.busy(totals(&report, busy_cores));
                 rejections.check("the load", reporter.send(&report).await);
             }

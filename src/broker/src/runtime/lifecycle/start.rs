@@ -104,6 +104,7 @@ impl Broker {
             core.set_version(options.version);
             if let Some(compactor) = compactor {
                 core.set_compactor(compactor);
+                core.set_default_lag(options.default_lag);
                 core.set_scratch(scratch::opener(opened.path()));
             }
             if options.unknown_producers == UnknownProducers::Accept {
