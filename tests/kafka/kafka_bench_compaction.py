@@ -24,6 +24,8 @@ from kafka_wire import Connection
 from rig import DEADLINE_S, NODES, isolated
 
 COMPACTED = "table"
+# Without a least lag of 0, the brokers would keep the records of the last hour.
+COMPACT = {"cleanup.policy": "compact", "min.compaction.lag.ms": "0"}
 KEYS = 100_000
 UPDATE_BYTES = 5_000_000_000
 MANY_KEYS = 10_000_000
@@ -105,7 +107,7 @@ def count_records() -> int:
 
 
 def compaction_disk(fleet: Fleet) -> None:
-    fleet.create(COMPACTED, PARTITIONS, {"cleanup.policy": "compact"})
+    fleet.create(COMPACTED, PARTITIONS, COMPACT)
     sizes: list[int] = []
     began = time.monotonic()
     update(UPDATE_BYTES // len(RECORD), KEYS, lambda: sizes.append(disk_bytes(fleet)))
@@ -160,7 +162,7 @@ def compare_producers(fleet: Fleet, share: float | None) -> None:
         update(BACKLOG, BACKLOG // 2)
         is_cleaned = mark_ends(PARTITIONS)
         os.sync()
-        fleet.alter(COMPACTED, {"cleanup.policy": "compact"})
+        fleet.alter(COMPACTED, COMPACT)
         began = time.monotonic()
         beside = produce_until(producer, is_cleaned, rate)
         seconds = time.monotonic() - began
@@ -196,7 +198,7 @@ def compaction_memory(fleet: Fleet) -> None:
         subprocess.run(["bash", "-o", "pipefail", "-c", f"{lines} | {kcat}"], timeout=CLEANING_S_MAX, check=True)
     is_cleaned = mark_ends(1)
     report("a broker's most memory before compaction, MiB", max(counters(fleet, "status", "VmHWM")) / 1_024)
-    fleet.alter(COMPACTED, {"cleanup.policy": "compact", "delete.retention.ms": "1000"})
+    fleet.alter(COMPACTED, COMPACT | {"delete.retention.ms": "1000"})
     began = time.monotonic()
     await_condition("the compaction", is_cleaned)
     seconds = time.monotonic() - began

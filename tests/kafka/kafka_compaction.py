@@ -17,7 +17,7 @@ from rig import DEADLINE_S, NODES, until
 
 TOPIC = "news"
 # The cleaner begins a pass once in each lifetime of the tombstones.
-QUICK = {"cleanup.policy": "compact", "delete.retention.ms": "1000"}
+QUICK = {"cleanup.policy": "compact", "delete.retention.ms": "1000", "min.compaction.lag.ms": "0"}
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 CODEC_BITS = 7
 

@@ -45,9 +45,13 @@ APPLICATIONS = {
             "segment.ms": "100",
             "retention.bytes": "1000",
         },
-        {"compaction": "0ms"},
+        {"compaction": "0ms", "compaction.min_lag": "0ms"},
     ),
-    "not-compacted": ({"delete.retention.ms": "5"}, {"retention": "604800000ms"}),
+    "streams-versioned": (
+        {"cleanup.policy": "compact", "min.compaction.lag.ms": "86400000", "max.compaction.lag.ms": "172800000"},
+        {"compaction": "86400000ms", "compaction.min_lag": "86400000ms", "compaction.max_lag": "172800000ms"},
+    ),
+    "not-compacted": ({"delete.retention.ms": "5", "max.compaction.lag.ms": "5"}, {"retention": "604800000ms"}),
 }
 
 
@@ -67,13 +71,15 @@ def configs_of_applications_are_kept_or_refused(directory: Path) -> None:
         ("cleanup.policy", "compact,archive"),
         ("cleanup.policy", ""),
         ("delete.retention.ms", "-1"),
-        ("min.compaction.lag.ms", "86400000"),
-        ("max.compaction.lag.ms", "1000"),
+        ("min.compaction.lag.ms", "-1"),
+        ("max.compaction.lag.ms", "0"),
         ("min.cleanable.dirty.ratio", "2"),
         ("segment.bytes", "many"),
         ("no.such.config", "1"),
     ):
         assert refusal(partial(fleet.create, TOPIC, 1, {name: value})) == "INVALID_CONFIG", name
+    crossed = {"min.compaction.lag.ms": "2000", "max.compaction.lag.ms": "1000"}
+    assert refusal(partial(fleet.create, TOPIC, 1, crossed)) == "INVALID_CONFIG"
 
     fleet.create(TOPIC, 1, {"cleanup.policy": "delete, compact", "delete.retention.ms": str(2**63 - 1)})
     assert in_effect(fleet, TOPIC) == {"compaction": "3153600000000ms", "retention": "604800000ms"}
@@ -122,7 +128,19 @@ def compacted_topic_needs_keys_and_has_no_retention(directory: Path) -> None:
     until("the expiry", lambda: leader.produce(TOPIC, batch())[2] > len(written))
 
 
+def last_records_stay_by_default_but_not_beyond_the_greatest_lag(directory: Path) -> None:
+    fleet = Fleet(directory)
+    fleet.create(TOPIC, 1, {"cleanup.policy": "compact", "delete.retention.ms": "1000"})
+    batches = [[Entry(b"key", b"first")], [Entry(b"key", b"second")], [Entry(b"key", b"secret"), Entry(b"key", None)]]
+    written = write_batches(TOPIC, batches)
+    time.sleep(PATIENCE_S)
+    assert contents(TOPIC) == written
+    fleet.alter(TOPIC, {"max.compaction.lag.ms": "2000"})
+    until("the removal of all values", lambda: contents(TOPIC) == written[-1:])
+
+
 TESTS = (
+    last_records_stay_by_default_but_not_beyond_the_greatest_lag,
     configs_of_applications_are_kept_or_refused,
     setting_that_does_not_compact_needs_no_keys,
     compacted_topic_needs_keys_and_has_no_retention,

@@ -111,7 +111,7 @@ def released_directories_keep_their_records_and_commits(release: str, directory:
         if line.startswith(CHANGE_PREFIX):
             check(NODES[-1], line.removeprefix(CHANGE_PREFIX))
     if (cleaned := Path("kafka-cleaned.txt")).exists():
-        ctl("group settings profiles compaction=1s")
+        ctl("group settings profiles compaction=1s compaction.min_lag=0s")
         until("the next pass of the cleaner", partial(holds, NODES[-1], cleaned.read_text().strip("\n")))
     # A replica that cannot read its files could copy the records from the others.
     for node in NODES:

@@ -135,8 +135,8 @@ def state_is_restored(command: list[str], changelog: str, is_exact: bool, direct
     counting = Counting(command, directory)
     assert counting.probe()[0] == counting.truth
     assert fleet.configs(changelog)["cleanup.policy"] == "compact"
-    # With the default, the cleaner would wait for a megabyte or for a day.
-    fleet.alter(changelog, {"delete.retention.ms": "1000"})
+    # With the default, the cleaner would wait for an hour, and then for a megabyte or for a day.
+    fleet.alter(changelog, {"delete.retention.ms": "1000", "min.compaction.lag.ms": "0"})
     for fault in (rolling_restart, kill):
         written = sum(counting.ends(changelog))
         counting.send_during(fault)

@@ -19,6 +19,7 @@ mod server;
 mod topics;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context;
 use clap::error::ErrorKind;
@@ -30,6 +31,11 @@ use compactor::KafkaCompactor;
 use configs::KNOWS_CLEANUP_POLICY;
 use groups::{Coordinator, STORES_MEMBERS};
 use server::{NODES_MAX, Server};
+
+/// Without `min.compaction.lag.ms`, a compacted partition keeps its last records, up to this age and this size.
+/// Consumers and MirrorMaker rely on that, because Kafka never cleans its active segment.
+const DEFAULT_LAG: Duration = Duration::from_hours(1);
+const DEFAULT_LAG_BYTES: u64 = 1 << 30;
 
 /// A replicated broker that speaks Kafka's protocol.
 #[derive(Parser)]
@@ -75,6 +81,7 @@ async fn main() -> anyhow::Result<()> {
     let options = (flags.broker.options(registration))
         .fail_over_fast()
         .compactor(KafkaCompactor)
+        .default_min_lag(DEFAULT_LAG, DEFAULT_LAG_BYTES)
         .accept_unknown_producers();
     let coordinator = Arc::<Coordinator>::default();
     let options = groups::configure(options, flags.replicas, Arc::clone(&coordinator));

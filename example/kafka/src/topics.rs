@@ -192,6 +192,7 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<(NewGroup, Policy), R
     for config in &topic.configs {
         configs.set(&config.name, config.value.as_deref().unwrap_or_default())?;
     }
+    configs.check()?;
     let group = NewGroup::new(topic.name.as_str(), partitions);
     let group = configs.apply_to(group);
     Ok((group, configs.policy))

@@ -152,6 +152,7 @@ async fn alter(
     let old = Configs::of(&group, Some(&settings));
     let mut new = old.clone();
     edit(&mut new)?;
+    new.check()?;
     if validate_only || new == old {
         return Ok(());
     }

@@ -6,6 +6,8 @@ pub const CLEANUP_POLICY: &str = "cleanup.policy";
 pub const RETENTION_MS: &str = "retention.ms";
 pub const RETENTION_BYTES: &str = "retention.bytes";
 pub const DELETE_RETENTION_MS: &str = "delete.retention.ms";
+pub const MIN_LAG_MS: &str = "min.compaction.lag.ms";
+pub const MAX_LAG_MS: &str = "max.compaction.lag.ms";
 pub const MIN_ISR: &str = "min.insync.replicas";
 pub const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 pub const TIMESTAMP_AFTER_MS: &str = "message.timestamp.after.max.ms";
@@ -19,7 +21,7 @@ pub const DELETE: &str = "delete";
 
 const DAY_MS: i64 = 24 * 3_600_000;
 /// Clients spell "forever" as the highest number, which the center's setting cannot hold.
-const TOMBSTONE_MS_MAX: i64 = 36_500 * DAY_MS;
+const TIME_MS_MAX: i64 = 36_500 * DAY_MS;
 
 /// The values of a config.
 #[derive(Clone, Copy)]
@@ -46,7 +48,6 @@ pub enum Kind {
     Flag,
     /// Another value would promise what this broker does not do.
     FixedText(&'static str),
-    FixedNumber(i64),
 }
 
 const fn number(default: i64, least: i64) -> Kind {
@@ -67,6 +68,8 @@ pub const CONFIGS: [(&str, Kind); 29] = [
     (MIN_ISR, Kind::MinIsr),
     (CLEANUP_POLICY, Kind::Cleanup),
     (DELETE_RETENTION_MS, number(DAY_MS, 0)),
+    (MIN_LAG_MS, number(0, 0)),
+    (MAX_LAG_MS, number(i64::MAX, 1)),
     (
         MAX_MESSAGE_BYTES,
         bounded(Rules::DEFAULT.bytes_max, 0, BATCH_BYTES_MAX),
@@ -100,8 +103,6 @@ pub const CONFIGS: [(&str, Kind); 29] = [
     // Every value is kept, because each write is synced before its response.
     ("flush.messages", number(i64::MAX, 1)),
     ("flush.ms", number(i64::MAX, 0)),
-    ("max.compaction.lag.ms", Kind::FixedNumber(i64::MAX)),
-    ("min.compaction.lag.ms", Kind::FixedNumber(0)),
     ("remote.storage.enable", Kind::FixedText("false")),
     ("unclean.leader.election.enable", Kind::FixedText("false")),
 ];
@@ -117,15 +118,14 @@ pub fn items(list: &str) -> impl Iterator<Item = &str> {
 
 impl Kind {
     pub fn is_fixed(self) -> bool {
-        matches!(self, Kind::FixedText(_) | Kind::FixedNumber(_))
+        matches!(self, Kind::FixedText(_))
     }
 
     pub fn default(self, replicas: u32) -> String {
         match self {
             Kind::Cleanup => DELETE.to_owned(),
             Kind::MinIsr => (replicas / 2 + 1).to_string(),
-            Kind::Number { default, .. } | Kind::FixedNumber(default) => default.to_string(),
-            Kind::Bounded { default, .. } => default.to_string(),
+            Kind::Number { default, .. } | Kind::Bounded { default, .. } => default.to_string(),
             Kind::Ratio { default } => default.to_string(),
             Kind::Choice(words) => words[0].to_owned(),
             Kind::Flag => false.to_string(),
@@ -142,8 +142,13 @@ impl Kind {
             }
             (Kind::MinIsr, Ok(count @ 1..)) if count <= replicas.into() => Ok(count.to_string()),
             (Kind::MinIsr, _) => Err(format!("use 1 to {replicas}")),
-            (Kind::Number { .. }, Ok(TOMBSTONE_MS_MAX..)) if name == DELETE_RETENTION_MS => {
-                Ok(TOMBSTONE_MS_MAX.to_string())
+            (Kind::Number { .. }, Ok(TIME_MS_MAX..))
+                if [DELETE_RETENTION_MS, MIN_LAG_MS].contains(&name) =>
+            {
+                Ok(TIME_MS_MAX.to_string())
+            }
+            (Kind::Number { default, .. }, Ok(TIME_MS_MAX..)) if name == MAX_LAG_MS => {
+                Ok(default.to_string())
             }
             (Kind::Number { least, .. }, Ok(number)) if number >= least => Ok(number.to_string()),
             (Kind::Number { least: -1, .. }, _) => Err("use a number, or -1".to_owned()),
@@ -162,10 +167,8 @@ impl Kind {
                 Ok(flag) => Ok(flag.to_string()),
                 Err(_) => Err("use true or false".to_owned()),
             },
-            (Kind::FixedText(_) | Kind::FixedNumber(_), _) => match self.default(replicas) {
-                fixed if fixed == value => Ok(fixed),
-                fixed => Err(format!("it is always {fixed}")),
-            },
+            (Kind::FixedText(fixed), _) if fixed == value => Ok(fixed.to_owned()),
+            (Kind::FixedText(fixed), _) => Err(format!("it is always {fixed}")),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The configs of one topic, and how the center's settings hold them.
 //!
-//! `retention` and `compaction`, which the library reads, have only what is in effect. All else that differs from its
-//! default is stored under Kafka's name behind a prefix. So the `retention.ms` of a topic that is only compacted is
-//! where no library of any version looks for it.
+//! `retention`, `compaction` and its lags, which the library reads, have only what is in effect. All else that differs
+//! from its default is stored under Kafka's name behind a prefix. So the `retention.ms` of a topic that is only
+//! compacted is where no library of any version looks for it.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +12,8 @@ use placement_broker::client::cluster::{Group, GroupSettings, Layout, NewGroup, 
 
 use super::table::{
     self, CLEANUP_POLICY, COMPACT, CONFIGS, DELETE, DELETE_RETENTION_MS, Kind, LOG_APPEND_TIME,
-    MAX_MESSAGE_BYTES, MIN_ISR, RETENTION_BYTES, RETENTION_MS, TIMESTAMP_AFTER_MS,
-    TIMESTAMP_BEFORE_MS, TIMESTAMP_TYPE,
+    MAX_LAG_MS, MAX_MESSAGE_BYTES, MIN_ISR, MIN_LAG_MS, RETENTION_BYTES, RETENTION_MS,
+    TIMESTAMP_AFTER_MS, TIMESTAMP_BEFORE_MS, TIMESTAMP_TYPE,
 };
 use crate::records::{BATCH_BYTES_MAX, Rules};
 use crate::topics::{Refusal, refuse};
@@ -25,6 +25,11 @@ pub const KNOWS_CLEANUP_POLICY: &str = "knows-cleanup-policy";
 const RETENTION: &str = "retention";
 const COMPACTION: &str = "compaction";
 const PREFIX: &str = "kafka.";
+/// The configs of the lags of compaction, each with its setting.
+const LAGS: [(&str, &str); 2] = [
+    (MIN_LAG_MS, "compaction.min_lag"),
+    (MAX_LAG_MS, "compaction.max_lag"),
+];
 
 pub type Settings = BTreeMap<String, String>;
 
@@ -32,7 +37,8 @@ pub type Settings = BTreeMap<String, String>;
 pub struct Configs {
     /// The group's policy, whose min ISR follows `min.insync.replicas`.
     pub policy: Policy,
-    /// The values that are not the defaults. The center does not know whether a default was chosen on purpose.
+    /// The values that are not the defaults. The center does not know whether a default was chosen on purpose, except
+    /// for a least lag of 0, which turns this broker's own default off.
     own: BTreeMap<&'static str, String>,
 }
 
@@ -57,7 +63,12 @@ pub fn rules_of(layout: &Layout, group: u32) -> Rules {
 
 /// Absent unless the library compacts a group with these settings.
 fn tombstone_lifetime_ms(settings: Option<&GroupSettings>) -> Option<u64> {
-    let limit = RetentionLimit::parse(settings?.values.get(COMPACTION)?)?;
+    time_ms(settings?.values.get(COMPACTION)?)
+}
+
+/// The time that the library reads in the value of a setting.
+fn time_ms(value: &str) -> Option<u64> {
+    let limit = RetentionLimit::parse(value)?;
     limit.age_ms.filter(|_| limit.bytes.is_none())
 }
 
@@ -97,6 +108,13 @@ impl Configs {
                 configs.put(DELETE_RETENTION_MS, lifetime_ms.to_string());
             }
             None => configs.reset(CLEANUP_POLICY),
+        }
+        for (name, lag) in LAGS {
+            match setting(lag).and_then(|value| time_ms(value)) {
+                Some(lag_ms) => configs.put(name, lag_ms.to_string()),
+                None if configs.has(COMPACT) => configs.reset(name),
+                None => {}
+            }
         }
         if configs.deletes() {
             let RetentionLimit { age_ms, bytes } = retention.unwrap_or_default();
@@ -147,7 +165,18 @@ impl Configs {
     pub fn reset(&mut self, name: &str) {
         if let Some((name, _)) = table::find(name) {
             self.put(name, self.default(name));
+            self.own.remove(name);
         }
+    }
+
+    /// Checks the configs against each other, once all of a request are set.
+    pub fn check(&self) -> Result<(), Refusal> {
+        let [least_ms, greatest_ms] = LAGS.map(|(name, _)| self.get(name).parse::<u64>().ok());
+        if least_ms > greatest_ms {
+            let reason = format!("{MIN_LAG_MS} must not exceed {MAX_LAG_MS}");
+            return refuse(ResponseError::InvalidConfig, reason);
+        }
+        Ok(())
     }
 
     pub fn append(&mut self, name: &str, items: &str) -> Result<(), Refusal> {
@@ -173,7 +202,9 @@ impl Configs {
     pub fn settings(&self, old: &Settings) -> Settings {
         let mut settings = old.clone();
         settings.retain(|name, _| {
-            !name.starts_with(PREFIX) && ![RETENTION, COMPACTION].contains(&name.as_str())
+            !name.starts_with(PREFIX)
+                && ![RETENTION, COMPACTION].contains(&name.as_str())
+                && LAGS.iter().all(|(_, lag)| *lag != name.as_str())
         });
         let mut stored = self.own.clone();
         stored.remove(MIN_ISR);
@@ -183,6 +214,11 @@ impl Configs {
                 COMPACTION.to_owned(),
                 format!("{}ms", self.get(DELETE_RETENTION_MS)),
             );
+            for (name, lag) in LAGS {
+                if let Some(lag_ms) = stored.remove(name) {
+                    settings.insert(lag.to_owned(), format!("{lag_ms}ms"));
+                }
+            }
         }
         if self.deletes() {
             stored.retain(|name, _| ![RETENTION_MS, RETENTION_BYTES].contains(name));
@@ -219,7 +255,7 @@ impl Configs {
         if let (MIN_ISR, Ok(count)) = (name, value.parse()) {
             self.policy.min_isr = count;
         }
-        if value == self.default(name) {
+        if value == self.default(name) && name != MIN_LAG_MS {
             self.own.remove(name);
         } else {
             self.own.insert(name, value);
