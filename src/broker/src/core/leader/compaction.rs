@@ -27,10 +27,11 @@ impl Position {
     }
 }
 
-/// The part of the leader's marks and target that a follower has to know.
-pub(super) fn gist(log: &ReplicaLog) -> (Option<u64>, u64, u64) {
+/// The part of the leader's order that a follower has to know.
+pub(super) fn gist(log: &ReplicaLog) -> ([Option<u64>; 2], u64, u64) {
     let marks = log.marks();
-    (log.compaction.target, marks.horizon, marks.expired)
+    let ends = [log.compaction.target, log.compaction.limit];
+    (ends, marks.horizon, marks.expired)
 }
 
 impl Progress {

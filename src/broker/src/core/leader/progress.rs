@@ -93,7 +93,7 @@ pub(super) struct Sent {
     /// When the last update was sent.
     pub(super) time_ms: u64,
     /// The [gist](super::compaction::gist) of the leader's order for compaction.
-    pub(super) compaction: (Option<u64>, u64, u64),
+    pub(super) compaction: ([Option<u64>; 2], u64, u64),
     /// The lane of the last records.
     lane: Lane,
     in_flight: VecDeque<InFlight>,
