@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
+use conventions::compaction::{COMPACTION, MAX_LAG, MIN_LAG};
 use placement_model::{Command, GroupChange};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -27,6 +28,13 @@ const READER_MS: u64 = 2_500;
 const SLOW_READER_MS: u64 = 10_000;
 /// How often a broker tests whether its disk is full.
 const PROBE_MS: u64 = 500;
+/// The lags of the runs that have them.
+const LEAST_LAG_MS: u64 = 2_000;
+const GREATEST_LAG_MS: u64 = 5_000;
+/// The times of records may be this far out of order, by the estimates of the clocks.
+const ESTIMATE_MS: u64 = 500;
+/// A small disk has up to this much room left.
+const ROOM_BYTES_MAX: u64 = 6_000;
 const HOT_KEYS: u64 = 4;
 const COLD_KEYS: u64 = 50;
 
@@ -35,6 +43,13 @@ const COLD_KEYS: u64 = 50;
 struct Write {
     key: u8,
     is_tombstone: bool,
+}
+
+impl Write {
+    /// The key for the library. About half of all keys fill its map, so a long log needs several passes or a spill.
+    fn key_bytes(self) -> Vec<u8> {
+        vec![self.key; 1 + usize::from(self.key) % 32]
+    }
 }
 
 /// The write of a value, unless that has no key.
@@ -60,8 +75,10 @@ impl Compactor for HashedKeys {
             .entries()
             .map(|(offset, value)| match write_of(value) {
                 None => RecordKey::keyless(offset),
-                Some(write) if write.is_tombstone => RecordKey::tombstone(offset, vec![write.key]),
-                Some(write) => RecordKey::value(offset, vec![write.key]),
+                Some(write) if write.is_tombstone => {
+                    RecordKey::tombstone(offset, write.key_bytes())
+                }
+                Some(write) => RecordKey::value(offset, write.key_bytes()),
             });
         Ok(keys.collect())
     }
@@ -70,6 +87,10 @@ impl Compactor for HashedKeys {
 #[derive(Default)]
 pub(super) struct Compactions {
     pub(super) is_active: bool,
+    has_least_lag: bool,
+    has_greatest_lag: bool,
+    /// Whether any clock has been wrong, so that the times of records say nothing about their age.
+    has_had_wrong_clock: bool,
     pub(super) compactors: BTreeMap<u32, HashedKeys>,
     truth: BTreeMap<u32, Vec<Bytes>>,
     /// How often each broker's log of each shard had been edited when it was last found right.
@@ -116,6 +137,23 @@ pub(super) fn replay(stored: &Stored, end: u64) -> State {
 }
 
 impl Compactions {
+    /// The settings with which the group is created.
+    pub(super) fn settings(&self) -> Vec<(String, String)> {
+        let all = [
+            (self.is_active, COMPACTION, LIFETIME.to_owned()),
+            (self.has_least_lag, MIN_LAG, format!("{LEAST_LAG_MS}ms")),
+            (
+                self.has_greatest_lag,
+                MAX_LAG,
+                format!("{GREATEST_LAG_MS}ms"),
+            ),
+        ];
+        let wanted = all.into_iter().filter(|(is_set, ..)| *is_set);
+        wanted
+            .map(|(_, name, value)| (name.to_owned(), value))
+            .collect()
+    }
+
     /// The state of a shard's history up to `offsets.end`, without the values before `offsets.start`.
     fn true_state(&self, number: u32, offsets: std::ops::Range<u64>) -> State {
         let mut state = State::new();
@@ -130,6 +168,8 @@ impl World {
     /// Plays a run of another kind with compaction.
     pub(super) fn play_compaction(&mut self, seed: u64) -> Checked {
         self.compactions.is_active = true;
+        self.compactions.has_least_lag = seed / 8 % 3 == 1;
+        self.compactions.has_greatest_lag = seed / 24 % 2 == 1;
         match seed % 8 {
             0..=2 => self.play(),
             3 | 4 => self.play_relays(),
@@ -155,7 +195,7 @@ impl World {
     }
 
     pub(super) fn set_compaction(&mut self, value: Option<&str>) {
-        self.change_setting("compaction", value);
+        self.change_setting(COMPACTION, value);
     }
 
     pub(super) fn change_setting(&mut self, name: &str, value: Option<&str>) {
@@ -168,7 +208,7 @@ impl World {
 
     /// Causes one of the faults that only concern compaction.
     pub(super) fn disturb_compaction(&mut self, node: u32, may_destroy: &mut bool) -> &'static str {
-        match (self.random.below(8), self.compactions.backup.take()) {
+        match (self.random.below(10), self.compactions.backup.take()) {
             (0..=3, Some((owner, disk))) if std::mem::take(may_destroy) => {
                 self.restore_disk(owner, disk);
                 "old disk"
@@ -209,10 +249,24 @@ impl World {
                 platter.lacks_compaction = platter.visible.values().all(is_uncompacted);
                 "a log without compaction"
             }
+            8 | 9 => {
+                self.shrink_disk(node);
+                "small disk"
+            }
             _ => {
                 self.mend_compaction();
                 "compaction mended"
             }
+        }
+    }
+
+    /// Leaves one broker little room, so that its disk fills up until a pass frees some.
+    fn shrink_disk(&mut self, node: u32) {
+        let room_bytes = self.random.below(ROOM_BYTES_MAX);
+        for (id, machine) in &self.machines {
+            let mut platter = machine.disk.0.lock();
+            let capacity = platter.used_bytes() + room_bytes;
+            platter.capacity = (*id == node).then_some(capacity);
         }
     }
 
@@ -224,6 +278,9 @@ impl World {
         self.set_compaction(Some(LIFETIME));
         for compactor in self.compactions.compactors.values() {
             compactor.0.store(false, Relaxed);
+        }
+        for machine in self.machines.values() {
+            machine.disk.0.lock().capacity = None;
         }
     }
 
@@ -252,6 +309,7 @@ impl World {
             truth.extend((offset == truth.len() as u64).then_some(value));
         }
         drop(platter);
+        self.check_least_lag(process.member.node)?;
         if self.now().is_multiple_of(PROBE_MS) {
             process.core.probe_log();
         }
@@ -261,6 +319,22 @@ impl World {
             self.step_reader(process, number)?;
         }
         Ok(())
+    }
+
+    /// Checks that no pass on a broker has taken a record that is younger than the least lag.
+    fn check_least_lag(&mut self, node: u32) -> Checked {
+        self.compactions.has_had_wrong_clock |= !self.wrong_clocks.is_empty();
+        if !self.compactions.has_least_lag || self.compactions.has_had_wrong_clock {
+            return Ok(());
+        }
+        let latest_ms = self.wall_ms(node) + ESTIMATE_MS - LEAST_LAG_MS;
+        let platter = self.machines[&node].disk.0.lock();
+        let logs = platter.visible.values();
+        let mut taken = logs.filter_map(|stored| stored.get(stored.marks.basis.checked_sub(1)?));
+        ensure(
+            taken.all(|record| record.time_ms <= latest_ms),
+            "a pass has taken a record within the least lag",
+        )
     }
 
     fn step_reader(&mut self, process: &mut Process, number: u32) -> Checked {

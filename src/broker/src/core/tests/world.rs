@@ -197,12 +197,7 @@ impl World {
             settings: retention
                 .map(|time| ("retention".to_owned(), time.to_owned()))
                 .into_iter()
-                .chain(self.compactions.is_active.then(|| {
-                    (
-                        "compaction".to_owned(),
-                        super::compaction::LIFETIME.to_owned(),
-                    )
-                }))
+                .chain(self.compactions.settings())
                 .collect(),
             ..NewGroup::default()
         };
