@@ -13,12 +13,24 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Producer
 
-from kafka_bench import PARTITIONS, RECORD, ROUNDS, SAMPLE, TOPIC, UNANSWERED, connect, counters, cpu_ms
+from kafka_bench import (
+    MANY_PARTITIONS,
+    PARTITIONS,
+    RECORD,
+    ROUNDS,
+    SAMPLE,
+    TOPIC,
+    UNANSWERED,
+    connect,
+    counters,
+    cpu_ms,
+)
 from kafka_fleet import BROKERS, CONFIG, Fleet
 from kafka_wire import Connection
 from rig import DEADLINE_S, NODES, isolated
@@ -34,6 +46,13 @@ BACKLOG = 200_000
 CLEANING_S_MAX = 600
 # Brokers that use less CPU time than this in each of five seconds have no cleaner at work.
 IDLE_MS = 60
+# The steady writer first writes to a topic that is not compacted: at full speed, and then at half of that.
+UNCOMPACTED = "plain"
+PEAK_S = 15
+USUAL_S = 60
+STEADY_S = int(os.environ.get("STEADY_S", "600"))
+DISK_SAMPLE_S = 10
+PROBE_PAUSE_S = 0.01
 
 
 def report(name: str, value: float) -> None:
@@ -208,8 +227,88 @@ def compaction_memory(fleet: Fleet) -> None:
     report("... records that remain for each key", count_records() / MANY_KEYS)
 
 
+def write_steadily(topic: str, seconds: float, rate: float | None) -> float:
+    """Writes records with random keys, at `rate` MB/s or at full speed. Returns the MB/s."""
+    errors: list[object] = []
+    settings = {"enable.idempotence": True, "delivery.report.only.error": True}
+    producer = Producer(CONFIG | settings | {"on_delivery": lambda error, _: errors.append(error)})
+    producer.list_topics(topic, DEADLINE_S)
+    draw, written_mb, began = random.Random(0), 0.0, time.monotonic()
+    while time.monotonic() < began + seconds:
+        for _ in range(SAMPLE):
+            producer.produce(topic, RECORD, b"key-%08d" % draw.randrange(KEYS))
+        written_mb += SAMPLE * len(RECORD) / 1e6
+        producer.poll(0)
+        while len(producer) > UNANSWERED:
+            producer.poll(0.01)
+        if rate:
+            time.sleep(max(0, began + written_mb / rate - time.monotonic()))
+    assert (producer.flush(DEADLINE_S), errors) == (0, [])
+    return written_mb / (time.monotonic() - began)
+
+
+def probe_latency(producer: Producer, seconds: float) -> float:
+    """Writes one record at a time to the other topic. Returns the p99 in ms."""
+    errors: set[object] = set()
+    latencies: list[float] = []
+    is_over = after(seconds)
+    while not is_over():
+        began = time.monotonic()
+        producer.produce(TOPIC, RECORD, None, len(latencies) % PARTITIONS, lambda error, _: errors.add(error))
+        assert (producer.flush(DEADLINE_S), errors) == (0, {None}), errors
+        latencies.append(1_000 * (time.monotonic() - began))
+        time.sleep(PROBE_PAUSE_S)
+    return statistics.quantiles(latencies, n=100)[-1]
+
+
+def sample_disks(fleet: Fleet, seconds: float) -> list[int]:
+    """The sizes of the fullest data directory over time. `du` lists the files, so that the probe does not wait."""
+    command = ["du", "--summarize", "--block-size=1", *(str(fleet.directory / str(node)) for node in NODES)]
+    sizes: list[int] = []
+    is_over = after(seconds)
+    while not is_over():
+        time.sleep(DISK_SAMPLE_S)
+        # A file that is deleted meanwhile makes `du` fail, after it has printed all sums.
+        lines = subprocess.run(command, capture_output=True, check=False).stdout.splitlines()
+        sizes.append(max(int(line.split()[0]) for line in lines))
+    return sizes
+
+
+def compaction_steady(fleet: Fleet) -> None:
+    """The same writer and the same probe run without a cleaner, and then with one."""
+
+    def run(topic: str, seconds: float) -> tuple[float, float, list[int]]:
+        with ThreadPoolExecutor() as pool:
+            p99, sizes = pool.submit(probe_latency, probe, seconds), pool.submit(sample_disks, fleet, seconds)
+            return write_steadily(topic, seconds, peak / 2), p99.result(), sizes.result()
+
+    fleet.ctl("cluster balance manual")
+    probe = connect(fleet, PARTITIONS)
+    fleet.create(UNCOMPACTED, MANY_PARTITIONS, {"retention.bytes": "1000000"})
+    fleet.await_replicas()
+    peak = write_steadily(UNCOMPACTED, PEAK_S, None)
+    _, usual_p99, _ = run(UNCOMPACTED, USUAL_S)
+    fleet.admin.delete_topics([UNCOMPACTED])[UNCOMPACTED].result(DEADLINE_S)
+    live = KEYS * len(RECORD)
+    await_condition("the deletion of the files", lambda: disk_bytes(fleet) < live)
+    fleet.create(COMPACTED, MANY_PARTITIONS, COMPACT)
+    fleet.await_replicas()
+    os.sync()
+    speed, p99, sizes = run(COMPACTED, STEADY_S)
+    report(f"{MANY_PARTITIONS} partitions at full speed, MB/s", peak)
+    report(f"... compacted, at half of that for {STEADY_S} s, MB/s", speed)
+    allowed, half = 4 * live + MANY_PARTITIONS * 2**20, len(sizes) // 2
+    report("... four times the live data plus 1 MiB for each partition, MiB", allowed / 2**20)
+    report("... the fullest disk in the first half / that", max(sizes[:half]) / allowed)
+    report("... in the second half / that", max(sizes[half:]) / allowed)
+    report("... another topic's p99 without compaction, ms", usual_p99)
+    report("... with it, ms", p99)
+    report("... ratio", p99 / usual_p99)
+
+
 PARTS = {
-    part.__name__: part for part in (compaction_disk, compaction_throughput, compaction_latency, compaction_memory)
+    part.__name__: part
+    for part in (compaction_disk, compaction_throughput, compaction_latency, compaction_memory, compaction_steady)
 }
 
 
