@@ -1,17 +1,21 @@
 """What MirrorMaker and Kafka's tools need when they copy topics and groups to the example."""
 
+import contextlib
+import struct
 import time
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka.admin import NewTopic
 
+import kafka_wire as wire
 from kafka_compaction import QUICK
 from kafka_configs import in_effect
 from kafka_fleet import CONFIG, Fleet, read, refusal, write
-from kafka_wire import Connection, batch, record
-from rig import DEADLINE_S, until
+from kafka_wire import Connection, array, batch, record, string
+from rig import DEADLINE_S, NODES, until
 
 TOPIC = "news"
 LARGEST_BATCH = (32 << 20) - 1_024
@@ -20,6 +24,25 @@ HOUR_MS = 3_600_000
 
 def now_ms() -> int:
     return int(time.time() * 1_000)
+
+
+def use(topic: str, node: int) -> int:
+    """Asks a broker for a topic as a producer does, and returns the topic's error."""
+    response = Connection(node).call(wire.METADATA, 0, array(string(topic)))
+    for _ in range(response.take("i")):
+        _id, _host, _port = response.take("i"), response.string(), response.take("i")
+    return int(response.take("ih")[1])
+
+
+def restart(fleet: Fleet, node: int, *flags: str) -> None:
+    def serves() -> bool:
+        with contextlib.suppress(OSError, struct.error):
+            return use("__consumer_offsets", node) == 0
+        return False
+
+    fleet.stop(node)
+    fleet.start(node, *flags)
+    until(f"broker {node}", serves)
 
 
 def copied_configs_are_honored(directory: Path) -> None:
@@ -72,7 +95,29 @@ def append_time_replaces_the_timestamps_of_producers(directory: Path) -> None:
         assert consumer.offsets_for_times([TopicPartition(TOPIC, 0, timestamp)])[0].offset == offset
 
 
+def refused_topic_is_not_created_on_first_use(directory: Path) -> None:
+    fleet = Fleet(directory)
+    longest = "n" * 249
+    impossible = {"cleanup.policy": "compact", "remote.storage.enable": "true"}
+    assert refusal(partial(fleet.create, TOPIC, 7, impossible)) == "INVALID_CONFIG"
+    assert refusal(fleet.admin.create_topics([NewTopic(longest, 1, 9)])[longest].result) == "INVALID_REPLICATION_FACTOR"
+    checked = fleet.admin.create_topics([NewTopic("checked", 1, config=impossible)], validate_only=True)
+    assert refusal(checked["checked"].result) == "INVALID_CONFIG"
+    restart(fleet, 1, "--no-auto-create")
+    for node in NODES:
+        assert [use(topic, node) for topic in (TOPIC, longest)] == [KafkaError.UNKNOWN_TOPIC_OR_PART] * 2, node
+    assert use("checked", 1) == KafkaError.UNKNOWN_TOPIC_OR_PART
+    assert use("checked", 2) == 0
+
+    fleet.create(TOPIC, 7, {"cleanup.policy": "compact"})
+    assert fleet.show(f"group show {TOPIC}")["shards"] == 7
+    until("the topic", lambda: all(use(TOPIC, node) == 0 for node in NODES))
+    fleet.admin.delete_topics([TOPIC])[TOPIC].result(DEADLINE_S)
+    until("the first use", lambda: use(TOPIC, 2) == 0 and fleet.show(f"group show {TOPIC}")["shards"] == 4)
+
+
 TESTS = (
     copied_configs_are_honored,
     append_time_replaces_the_timestamps_of_producers,
+    refused_topic_is_not_created_on_first_use,
 )

@@ -15,6 +15,7 @@ mod list_offsets;
 mod metadata;
 mod produce;
 mod records;
+mod refused_names;
 mod server;
 mod topics;
 
@@ -57,6 +58,9 @@ struct Flags {
     /// Replicas of such a topic, and of the committed offsets.
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
     replicas: u32,
+    /// Do not create a topic when a client first asks for it.
+    #[arg(long)]
+    no_auto_create: bool,
 }
 
 #[tokio::main]

@@ -26,8 +26,6 @@ use crate::topics;
 
 /// The `key_type` of FindCoordinator for a consumer group.
 const GROUP_KEY: i8 = 0;
-/// One Metadata creates at most this many topics. Its client asks again for the others.
-const CREATIONS_MAX: usize = 100;
 /// For this long after a crash or the start of an election, a request waits for the next leaders.
 const FAILOVER_TIME: Duration = Duration::from_secs(1);
 
@@ -180,20 +178,24 @@ pub async fn describe(
         .filter(|named| version > 0 || !named.is_empty())
     {
         check_items(named.iter().map(|_| 0))?;
-        let mut creations = 0..CREATIONS_MAX;
+        let may_create = request.allow_auto_topic_creation && !server.flags.no_auto_create;
+        let mut missing = Vec::new();
         for name in named.into_iter().filter_map(|topic| topic.name) {
             let is_missing = view.layout().group(&name).is_none();
             let error = if !topics::is_valid_name(&name) {
                 ResponseError::InvalidTopicException
-            } else if is_missing && request.allow_auto_topic_creation {
-                if creations.next().is_some() {
-                    topics::create_on_first_use(server, name.clone()).await;
-                }
+            } else if is_missing && may_create {
+                missing.push(name.clone());
                 ResponseError::LeaderNotAvailable
             } else {
                 server.unknown_topic(&name, ResponseError::LeaderNotAvailable)
             };
             wanted.insert(name, error);
+        }
+        if !missing.is_empty() {
+            for refused in topics::create_on_first_use(server, missing).await {
+                wanted.insert(refused, ResponseError::UnknownTopicOrPartition);
+            }
         }
     } else {
         for group in view

@@ -12,6 +12,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::Flags;
 use crate::groups::{Coordinator, OFFSETS_TOPIC};
+use crate::refused_names::RefusedNames;
 
 /// A broker's id is the lowest part of the ids that it gives out.
 pub const NODES_MAX: i64 = 1_024;
@@ -22,6 +23,7 @@ pub struct Server {
     pub cluster: ClusterName,
     pub broker: Broker,
     pub coordinator: Arc<Coordinator>,
+    pub refused_names: Arc<RefusedNames>,
     /// When a request has first met the crash of a broker, by its id and epoch.
     pub noticed_crashes: Mutex<HashMap<(u32, u64), Instant>>,
     /// When a request has first met the election of a shard, by its id and leader epoch.
@@ -37,12 +39,14 @@ impl Server {
         broker: Broker,
         coordinator: Arc<Coordinator>,
     ) -> Server {
+        let refused_names = Arc::new(RefusedNames::new(center.registry(cluster.clone())));
         Server {
             flags,
             center,
             cluster,
             broker,
             coordinator,
+            refused_names,
             noticed_crashes: Mutex::default(),
             noticed_elections: Mutex::default(),
             last_id_micros: Mutex::new(0),

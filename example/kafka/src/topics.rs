@@ -29,6 +29,8 @@ use crate::server::Server;
 const NAME_BYTES_MAX: usize = 249;
 const PARTITIONS_MAX: i32 = 10_000;
 const NO_ASSIGNMENTS: &str = "the center places the replicas; move them with placement-ctl";
+/// One Metadata creates at most this many topics. Its client asks again for the others.
+const CREATIONS_MAX: usize = 100;
 /// How long a change waits until this broker's Metadata shows it.
 const VIEW_TIME: Duration = Duration::from_secs(5);
 
@@ -98,6 +100,7 @@ pub async fn create(server: &Server, request: CreateTopicsRequest) -> CreateTopi
     for topic in &request.topics {
         *counts.entry(topic.name.clone()).or_default() += 1;
     }
+    let mut refused = Vec::new();
     for topic in request.topics {
         let planned = match counts.remove(&topic.name) {
             Some(1) => plan(server, &topic),
@@ -112,15 +115,45 @@ pub async fn create(server: &Server, request: CreateTopicsRequest) -> CreateTopi
             Ok((_, policy)) => check_running_brokers(server, policy),
             Err(refusal) => Err(refusal),
         });
+        let name = topic.name.as_str();
+        if !request.validate_only && check_name(name).is_ok() {
+            if code == 0 {
+                server.refused_names.remove(name).await;
+            } else if existing(server, name).is_err() {
+                let reason = message.as_deref().unwrap_or_default();
+                log::warn!(
+                    "the topic {name} is refused, and will not be created on first use: {reason:?}"
+                );
+                refused.push(name.to_owned());
+            }
+        }
         let result = CreatableTopicResult::default().with_name(topic.name);
         response
             .topics
             .push(result.with_error_code(code).with_error_message(message));
     }
+    server.refused_names.add(refused).await;
     response
 }
 
-pub async fn create_on_first_use(server: &Server, name: TopicName) {
+/// Creates the `missing` topics, and returns those that it never will, because a client has failed to create them.
+pub async fn create_on_first_use(server: &Server, missing: Vec<TopicName>) -> Vec<TopicName> {
+    let names = match server.refused_names.all().await {
+        Ok(names) => names,
+        Err(error) => {
+            log::warn!("cannot create topics on first use: {error}");
+            return Vec::new();
+        }
+    };
+    let is_refused = |name: &TopicName| names.contains(name.as_str());
+    let (refused, allowed): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_refused);
+    for name in allowed.into_iter().take(CREATIONS_MAX) {
+        create_with_defaults(server, name).await;
+    }
+    refused
+}
+
+async fn create_with_defaults(server: &Server, name: TopicName) {
     let topic = CreatableTopic::default()
         .with_name(name)
         .with_num_partitions(-1)
@@ -272,6 +305,8 @@ async fn delete_group(server: &Server, name: &str) -> Result<(), Refusal> {
     check_name(name)?;
     let id = existing(server, name)?.id;
     server.center.delete_group(&server.cluster, name).await?;
+    // A creation that has timed out may have succeeded.
+    server.refused_names.remove(name).await;
     await_view(server, |layout| !layout.groups.contains_key(&id)).await;
     Ok(())
 }

@@ -1,0 +1,107 @@
+//! The names of the topics whose creation has failed, as counters in the center's registry.
+//!
+//! MirrorMaker only warns of such a failure, and then produces. If that created the topic with the defaults, a copy of
+//! a compacted topic would lose its records after a week.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use placement_broker::client::Error;
+use placement_broker::client::registry::{Counter, EntryKind, Filter, Registry, entry};
+use tokio::time::{sleep, timeout};
+
+/// With the longest name of a topic, it fills the 256 bytes of a counter's name.
+const PREFIX: &str = "failed:";
+/// How long a response waits until the center has the names.
+const STORE_TIME: Duration = Duration::from_secs(5);
+const STORE_BACKOFF: Duration = Duration::from_millis(100);
+
+pub struct RefusedNames {
+    registry: Registry,
+    /// Those that the center does not have yet.
+    unstored: Mutex<BTreeSet<String>>,
+}
+
+impl RefusedNames {
+    pub fn new(registry: Registry) -> RefusedNames {
+        RefusedNames {
+            registry,
+            unstored: Mutex::default(),
+        }
+    }
+
+    /// If the center is away, the names are stored when it returns.
+    pub async fn add(self: &Arc<Self>, mut names: Vec<String>) {
+        names.retain(|name| self.unstored.lock().insert(name.clone()));
+        let this = Arc::clone(self);
+        let storing = tokio::spawn(async move {
+            for name in names {
+                this.store(&name).await;
+                this.unstored.lock().remove(&name);
+            }
+        });
+        let _ = timeout(STORE_TIME, storing).await;
+    }
+
+    async fn store(&self, name: &str) {
+        let counter = format!("{PREFIX}{name}");
+        loop {
+            match self.registry.add(&counter, 1).await {
+                Ok(_) => return,
+                Err(Error::Unavailable { .. } | Error::OutcomeUnknown { .. }) => {
+                    sleep(STORE_BACKOFF).await
+                }
+                Err(error) => {
+                    log::warn!(
+                        "cannot keep the topic {name} from being created on first use: {error}"
+                    );
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Those of all brokers.
+    pub async fn all(&self) -> Result<BTreeSet<String>, Error> {
+        let mut names = self.unstored.lock().clone();
+        for counter in self.counters(PREFIX.to_owned(), true).await? {
+            names.extend(counter.name.strip_prefix(PREFIX).map(str::to_owned));
+        }
+        Ok(names)
+    }
+
+    /// After a failure, the name stays refused, which is safe.
+    pub async fn remove(&self, name: &str) {
+        if let Err(error) = self.reset(name).await {
+            log::warn!("cannot forget an earlier failure to create the topic {name}: {error}");
+        }
+    }
+
+    /// The center drops a counter that is 0.
+    async fn reset(&self, name: &str) -> Result<(), Error> {
+        for counter in self.counters(format!("{PREFIX}{name}"), false).await? {
+            let back = counter.value.saturating_neg();
+            self.registry
+                .add_if(&counter.name, back, counter.value)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn counters(&self, name: String, prefix: bool) -> Result<Vec<Counter>, Error> {
+        let filter = Filter {
+            kinds: vec![EntryKind::Counter.into()],
+            name,
+            prefix,
+            ..Filter::default()
+        };
+        let entries = self.registry.list(filter).await?.into_iter();
+        let counters = entries.filter_map(|found| match found.entry {
+            Some(entry::Entry::Counter(counter)) => Some(counter),
+            _ => None,
+        });
+        Ok(counters.collect())
+    }
+}
