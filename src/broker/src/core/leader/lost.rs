@@ -95,8 +95,8 @@ impl Leading<'_> {
         }
     }
 
-    /// Begins to give up the `ranges`, each of which must be lost exactly so. A call that `is_repeat` goes on with those
-    /// that are still corrupt. Returns whether none is left. After an error, this call has changed nothing.
+    /// Begins to give up the `ranges`, each of which must be lost exactly so. A call that `is_repeat` goes on with
+    /// those that are still corrupt. Returns whether none is left. After an error, this call has changed nothing.
     pub(crate) fn give_up(
         &mut self,
         ranges: &[Range<u64>],
