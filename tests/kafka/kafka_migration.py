@@ -7,13 +7,29 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, Consumer, KafkaError, Producer, TopicPartition
-from confluent_kafka.admin import NewTopic
+from confluent_kafka import (
+    TIMESTAMP_LOG_APPEND_TIME,
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    Producer,
+    TopicPartition,
+)
+from confluent_kafka.admin import (
+    AclBinding,
+    AclBindingFilter,
+    AclOperation,
+    AclPermissionType,
+    NewTopic,
+    ResourcePatternType,
+    ResourceType,
+)
 
 import kafka_wire as wire
 from kafka_compaction import QUICK
 from kafka_configs import in_effect
 from kafka_fleet import CONFIG, Fleet, read, refusal, write
+from kafka_protocol import coordinator
 from kafka_wire import Connection, array, batch, record, string
 from rig import DEADLINE_S, NODES, until
 
@@ -116,8 +132,55 @@ def refused_topic_is_not_created_on_first_use(directory: Path) -> None:
     until("the first use", lambda: use(TOPIC, 2) == 0 and fleet.show(f"group show {TOPIC}")["shards"] == 4)
 
 
+def acls_are_disabled(directory: Path) -> None:
+    admin = Fleet(directory).admin
+    resource = (ResourceType.TOPIC, TOPIC, ResourcePatternType.LITERAL)
+    fields = (*resource, "User:reader", "*", AclOperation.READ, AclPermissionType.ALLOW)
+    for future in (
+        admin.describe_acls(AclBindingFilter(*fields)),
+        *admin.create_acls([AclBinding(*fields)]).values(),
+        *admin.delete_acls([AclBindingFilter(*fields)]).values(),
+    ):
+        assert refusal(future.result) == "SECURITY_DISABLED"
+
+
+def offsets_are_stable_and_can_be_deleted(directory: Path) -> None:
+    def delete(topic: str, group_error: int = 0) -> int | None:
+        response = coordinator().call(wire.OFFSET_DELETE, 0, string("readers") + wire.of_partition(topic, 0))
+        assert response.take("hi")[0] == group_error
+        return None if group_error else int(response.first_partition().take("h"))
+
+    def committed() -> dict[str, int]:
+        request = [ConsumerGroupTopicPartitions("readers")]
+        found = fleet.admin.list_consumer_group_offsets(request, require_stable=True)["readers"].result()
+        return {partition.topic: partition.offset for partition in found.topic_partitions}
+
+    fleet = Fleet(directory)
+    fleet.ctl("cluster balance manual")
+    response = Connection(1).call(wire.API_VERSIONS, 0, b"")
+    assert (wire.OFFSET_FETCH, 1, 7) in [response.take("hhh") for _ in range(response.take("hi")[1])]
+    for topic in (TOPIC, "old"):
+        fleet.create(topic, 1)
+    until("the coordinators", lambda: not fleet.admin.list_consumer_groups().result().errors)
+    delete("old", KafkaError.GROUP_ID_NOT_FOUND)
+    consumer = Consumer(CONFIG | {"group.id": "readers", "enable.auto.commit": False})
+    consumer.subscribe([TOPIC])
+    until("an assignment", lambda: consumer.poll(0.1) or consumer.assignment())
+    consumer.commit(offsets=[TopicPartition(TOPIC, 0, 1), TopicPartition("old", 0, 2)], asynchronous=False)
+    assert delete(TOPIC) == KafkaError.GROUP_SUBSCRIBED_TO_TOPIC
+    assert delete("unknown") == KafkaError.UNKNOWN_TOPIC_OR_PART
+    assert committed() == {TOPIC: 1, "old": 2}
+    assert (delete("old"), committed()) == (0, {TOPIC: 1})
+    key = struct.pack(">h", 1) + string("readers") + string("old") + bytes(4)
+    assert [it.value() is None for it in read("__consumer_offsets", 6) if it.key() == key] == [False, True]
+    consumer.close()
+    assert (delete(TOPIC), committed()) == (0, {})
+
+
 TESTS = (
     copied_configs_are_honored,
     append_time_replaces_the_timestamps_of_producers,
     refused_topic_is_not_created_on_first_use,
+    acls_are_disabled,
+    offsets_are_stable_and_can_be_deleted,
 )

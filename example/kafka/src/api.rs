@@ -17,10 +17,12 @@ use crate::frame::Frame;
 use crate::groups::{self, Caller};
 use crate::produce::{self, Appenders};
 use crate::server::Server;
-use crate::{configs, decoding, delete_records, fetch, legacy, list_offsets, metadata, topics};
+use crate::{
+    acls, configs, decoding, delete_records, fetch, legacy, list_offsets, metadata, topics,
+};
 
 /// These stay below the versions that name topics by UUID.
-const VERSIONS: [(ApiKey, RangeInclusive<i16>); 23] = [
+const VERSIONS: [(ApiKey, RangeInclusive<i16>); 27] = [
     (ApiKey::ApiVersions, 0..=3),
     (ApiKey::Metadata, 0..=8),
     // Versions before 3 get an error, but older librdkafka compresses only if it is offered 0.
@@ -34,7 +36,9 @@ const VERSIONS: [(ApiKey, RangeInclusive<i16>); 23] = [
     (ApiKey::Heartbeat, 0..=3),
     (ApiKey::LeaveGroup, 0..=3),
     (ApiKey::OffsetCommit, 1..=7),
-    (ApiKey::OffsetFetch, 1..=5),
+    // Kafka Streams needs `require_stable` of version 7. Without transactions, every offset is stable.
+    (ApiKey::OffsetFetch, 1..=7),
+    (ApiKey::OffsetDelete, 0..=0),
     (ApiKey::DescribeGroups, 0..=4),
     (ApiKey::ListGroups, 0..=4),
     (ApiKey::DeleteGroups, 0..=1),
@@ -45,6 +49,9 @@ const VERSIONS: [(ApiKey, RangeInclusive<i16>); 23] = [
     (ApiKey::DescribeConfigs, 0..=2),
     (ApiKey::AlterConfigs, 0..=1),
     (ApiKey::IncrementalAlterConfigs, 0..=0),
+    (ApiKey::DescribeAcls, 1..=1),
+    (ApiKey::CreateAcls, 1..=1),
+    (ApiKey::DeleteAcls, 1..=1),
 ];
 /// The topics and partitions of one request. Each takes far more memory than its bytes on the wire.
 pub const ITEMS_MAX: usize = 20_000;
@@ -230,6 +237,9 @@ async fn serve(
         ApiKey::OffsetFetch => {
             request.reply(groups::fetch_offsets(server, request.decode()?).await?)
         }
+        ApiKey::OffsetDelete => {
+            request.reply(groups::delete_offsets(server, request.decode()?).await?)
+        }
         ApiKey::DescribeGroups => request.reply(groups::describe(server, request.decode()?).await),
         ApiKey::ListGroups => request.reply(groups::list(server, request.decode()?).await),
         ApiKey::DeleteGroups => request.reply(groups::delete(server, request.decode()?).await),
@@ -244,6 +254,9 @@ async fn serve(
         ApiKey::IncrementalAlterConfigs => {
             request.reply(configs::update(server, request.decode()?).await)
         }
+        ApiKey::DescribeAcls => request.reply(acls::describe()),
+        ApiKey::CreateAcls => request.reply(acls::create(request.decode()?)),
+        ApiKey::DeleteAcls => request.reply(acls::delete(request.decode()?)),
         _ => bail!("{key:?} is not supported"),
     }
 }

@@ -1,5 +1,6 @@
 //! A replicated broker that speaks Kafka's protocol. `docs/guides/kafka.md` walks through it.
 
+mod acls;
 mod api;
 mod compactor;
 mod compression;

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use prost::Message;
 
-use super::offsets::{Change, Committed, GroupOffsets, Offsets};
+use super::offsets::{Change, Committed, GroupOffsets, Offsets, kept};
 use super::{coordinator_error, shard_of, with_group};
 use crate::api::check_items;
 use crate::server::{Server, code};
@@ -145,7 +145,7 @@ pub async fn fetch_offsets(
 
 fn all_partitions(server: &Server, offsets: &GroupOffsets) -> Vec<OffsetFetchRequestTopic> {
     let view = server.broker.view();
-    let all = Vec::from_iter(offsets.values());
+    let all = Vec::from_iter(kept(offsets));
     let topics = all
         .chunk_by(|one, next| one.topic == next.topic)
         .filter_map(|own| {

@@ -27,7 +27,7 @@ fn put_string(bytes: &mut BytesMut, text: &str) {
     bytes.put_slice(text.as_bytes());
 }
 
-/// The key and the value of each committed partition.
+/// The key and the value of each committed partition. A deleted offset has no value.
 fn commits(broker: &Broker, change: &Change, time_ms: i64) -> Vec<(Bytes, Option<Bytes>)> {
     let view = broker.view();
     let layout = view.layout();
@@ -44,7 +44,8 @@ fn commits(broker: &Broker, change: &Change, time_ms: i64) -> Vec<(Bytes, Option
         put_string(&mut value, &committed.metadata);
         value.put_i64(time_ms);
         total += key.len() + value.len();
-        Some((total, (key.freeze(), Some(value.freeze()))))
+        let value = (!committed.is_deletion()).then(|| value.freeze());
+        Some((total, (key.freeze(), value)))
     });
     pairs
         .map_while(|(total, pair)| (total < BYTES_MAX).then_some(pair))

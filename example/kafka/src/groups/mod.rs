@@ -5,6 +5,7 @@ mod commits;
 mod coordinator;
 pub mod feed;
 mod group;
+mod offset_delete;
 mod offsets;
 mod requests;
 
@@ -18,6 +19,7 @@ use placement_broker::{Error, Options, ShardId};
 pub use commits::{commit_offsets, fetch_offsets};
 pub use coordinator::{Coordinator, STORES_MEMBERS};
 pub use group::Caller;
+pub use offset_delete::delete_offsets;
 pub use requests::{delete, describe, heartbeat, join, leave, list, sync};
 
 use crate::server::Server;

@@ -10,6 +10,8 @@ use super::group::StoredGroup;
 
 /// The `group` of a change of members. Version 0.6.0 takes that change for the deletion of this unused name.
 const NO_GROUP: &str = "\0members";
+/// Kafka's offset of a partition without a commit.
+const NO_OFFSET: i64 = -1;
 
 /// Both by the group's name. A snapshot shares each group's part until that changes.
 #[derive(Default)]
@@ -45,6 +47,28 @@ pub(super) struct Change {
     /// If set, the other fields have no effect.
     #[prost(message, optional, tag = "3")]
     pub members: Option<StoredGroup>,
+}
+
+impl Committed {
+    /// The commit that deletes this one. It needs no command of its own, which older replicas would misread.
+    pub fn deletion(&self) -> Committed {
+        Committed {
+            offset: NO_OFFSET,
+            metadata: String::new(),
+            ..*self
+        }
+    }
+
+    pub fn is_deletion(&self) -> bool {
+        self.offset == NO_OFFSET && self.metadata.is_empty()
+    }
+}
+
+/// The commits that are not deletions.
+pub(super) fn kept(offsets: &GroupOffsets) -> impl Iterator<Item = &Committed> {
+    offsets
+        .values()
+        .filter(|committed| !committed.is_deletion())
 }
 
 impl Change {

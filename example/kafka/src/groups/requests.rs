@@ -18,6 +18,7 @@ use placement_broker::Error;
 
 use super::commits::{load, store};
 use super::group::{Awaited, Caller, Group};
+use super::offsets::kept;
 use super::{OFFSETS_SHARDS, OFFSETS_TOPIC, Offsets, groups_of, with_group};
 use crate::metadata::has_live_isr;
 use crate::server::{Server, code};
@@ -112,10 +113,10 @@ pub async fn describe(
 }
 
 /// A group exists while it has members or offsets, and for a while after its last member has left.
-async fn find(server: &Server, name: &str) -> Result<DescribedGroup, ResponseError> {
+pub(super) async fn find(server: &Server, name: &str) -> Result<DescribedGroup, ResponseError> {
     let offsets = load(server, name).await?;
     with_group(server, name, |group, _| {
-        if offsets.is_empty() && !group.exists() {
+        if kept(&offsets).next().is_none() && !group.exists() {
             return Err(ResponseError::GroupIdNotFound);
         }
         Ok(group.describe())
@@ -128,7 +129,13 @@ pub async fn list(server: &Server, request: ListGroupsRequest) -> ListGroupsResp
     let mut listed = BTreeMap::new();
     let summary = |group: &Group| (group.protocol_type(), group.state());
     for shard in (0..OFFSETS_SHARDS).flat_map(|number| server.broker.shard(OFFSETS_TOPIC, number)) {
-        let names = |offsets: &Offsets| Vec::from_iter(offsets.commits.keys().cloned());
+        let names = |offsets: &Offsets| {
+            let groups = offsets
+                .commits
+                .iter()
+                .filter(|(_, own)| kept(own).next().is_some());
+            Vec::from_iter(groups.map(|(name, _)| name.clone()))
+        };
         let (names, groups) = match (
             server.broker.query(shard, names).await,
             groups_of(server, shard),
