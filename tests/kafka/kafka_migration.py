@@ -1,6 +1,8 @@
 """What MirrorMaker and Kafka's tools need when they copy topics and groups to the example."""
 
 import contextlib
+import os
+import re
 import struct
 import time
 from functools import partial
@@ -50,15 +52,23 @@ def use(topic: str, node: int) -> int:
     return int(response.take("ih")[1])
 
 
-def restart(fleet: Fleet, node: int, *flags: str) -> None:
-    def serves() -> bool:
-        with contextlib.suppress(OSError, struct.error):
-            return use("__consumer_offsets", node) == 0
-        return False
+def cluster_id(node: int) -> str:
+    response = Connection(node).call(wire.METADATA, 2, array())
+    for _ in range(response.take("i")):
+        _id, _host, _port, _rack = response.take("i"), response.string(), response.take("i"), response.string()
+    return response.string()
 
+
+def serves(node: int) -> bool:
+    with contextlib.suppress(OSError, struct.error):
+        return use("__consumer_offsets", node) == 0
+    return False
+
+
+def restart(fleet: Fleet, node: int, *flags: str) -> None:
     fleet.stop(node)
     fleet.start(node, *flags)
-    until(f"broker {node}", serves)
+    until(f"broker {node}", lambda: serves(node))
 
 
 def copied_configs_are_honored(directory: Path) -> None:
@@ -177,10 +187,36 @@ def offsets_are_stable_and_can_be_deleted(directory: Path) -> None:
     assert (delete(TOPIC), committed()) == (0, {})
 
 
+def new_cluster_has_an_id_of_its_own(directory: Path) -> None:
+    fleet = Fleet(directory)
+    first = until("the id", lambda: cluster_id(1))
+    assert re.fullmatch(r"[\w-]{22}", first), first
+    restart(fleet, 1)
+    assert [cluster_id(node) for node in NODES] == [first] * 3
+    for node in NODES:
+        fleet.kill(node)
+    fleet.directory = directory / "other"
+    fleet.directory.mkdir()
+    for node in NODES:
+        fleet.start(node, "--cluster", "other")
+    until("the other cluster", lambda: serves(1))
+    assert len(cluster_id(1)) == len(first)
+    assert cluster_id(1) != first
+
+
+def upgraded_cluster_keeps_its_id(directory: Path) -> None:
+    fleet = Fleet(directory, program=os.environ["KAFKA_BASELINE"])
+    fleet.program = os.environ["KAFKA"]
+    restart(fleet, 1)
+    assert [cluster_id(node) for node in NODES] == ["main"] * 3
+
+
 TESTS = (
     copied_configs_are_honored,
     append_time_replaces_the_timestamps_of_producers,
     refused_topic_is_not_created_on_first_use,
     acls_are_disabled,
     offsets_are_stable_and_can_be_deleted,
+    new_cluster_has_an_id_of_its_own,
+    upgraded_cluster_keeps_its_id,
 )

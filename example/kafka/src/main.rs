@@ -2,6 +2,7 @@
 
 mod acls;
 mod api;
+mod cluster_id;
 mod compactor;
 mod compression;
 mod configs;

@@ -19,6 +19,7 @@ use placement_broker::client::cluster::{
 use tokio::time::{Instant, timeout_at};
 
 use crate::api::check_items;
+use crate::cluster_id;
 use crate::groups::{self, OFFSETS_TOPIC};
 use crate::produce::NO_TRANSACTIONS;
 use crate::server::Server;
@@ -234,7 +235,7 @@ pub async fn describe(
     let mut ids = brokers.iter().map(|broker| broker.node_id);
     let controller = ids.find(|id| !dead.contains(id) && !layout.is_silent(id.0 as u32));
     Ok(MetadataResponse::default()
-        .with_cluster_id(Some(server.flags.cluster.clone().into()))
+        .with_cluster_id(cluster_id::find(&layout, &server.flags.cluster).map(Into::into))
         .with_controller_id(controller.unwrap_or(BrokerId(server.flags.broker.node() as i32)))
         .with_brokers(brokers)
         .with_topics(topics.collect()))

@@ -22,6 +22,7 @@ pub use group::Caller;
 pub use offset_delete::delete_offsets;
 pub use requests::{delete, describe, heartbeat, join, leave, list, sync};
 
+use crate::cluster_id;
 use crate::server::Server;
 use coordinator::Groups;
 use group::Group;
@@ -38,8 +39,9 @@ pub fn configure(options: Options, replicas: u32, coordinator: Arc<Coordinator>)
         ..Policy::default()
     };
     let is_internal = |group: &str| group == OFFSETS_TOPIC;
+    let internal = NewGroup::new(OFFSETS_TOPIC, OFFSETS_SHARDS).policy(policy);
     options
-        .group(NewGroup::new(OFFSETS_TOPIC, OFFSETS_SHARDS).policy(policy))
+        .group(cluster_id::propose(internal))
         .state_machine(is_internal, Offsets::default)
         .while_leading(is_internal, move |broker, shard| {
             Arc::clone(&coordinator).run(broker, shard)
