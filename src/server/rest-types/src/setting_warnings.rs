@@ -74,6 +74,9 @@ const KAFKA_CONFIGS: [(&[&str], &str); 15] = [
     (
         &[
             "compression.type",
+            "compression.gzip.level",
+            "compression.lz4.level",
+            "compression.zstd.level",
             "max.message.bytes",
             "message.timestamp.type",
             "message.timestamp.before.max.ms",
