@@ -146,6 +146,12 @@ impl Cleaner {
             }
         }
         self.begin(replicas, context);
+        if context.compactor.is_some()
+            && let Some(replica) = replicas.values().next()
+            && context.storage.wants_sync()
+        {
+            context.syncs.request(replica.log.id());
+        }
     }
 
     /// Measures the [backlog](trend). If that grows, one replica reports it: the in-sync one with the largest part.

@@ -347,10 +347,16 @@ pub trait Log: Send + 'static {
     }
 
     /// The offset up to which [`Log::start_rewrite`] would not be put off now. If that is below `end`, the log gets
-    /// ready for rewrites up to there, and the broker cleans other shards, syncs the log and calls again. This method
-    /// is called often, so serve it from memory.
+    /// ready for rewrites up to there, and the broker cleans other shards and calls again. This method is called often,
+    /// so serve it from memory.
     fn rewritable_end(&mut self, _shard: ShardId, _end: u64) -> u64 {
         u64::MAX
+    }
+
+    /// Whether the log needs a sync although nothing has changed, as to get [ready](Log::rewritable_end) for rewrites.
+    /// A broker with a compactor calls this often, so serve it from memory.
+    fn wants_sync(&mut self) -> bool {
+        false
     }
 
     /// Prepares to replace the committed records from `offset` on with `records`, which take the same offsets in the

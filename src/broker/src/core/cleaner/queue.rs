@@ -14,6 +14,8 @@ use crate::core::shard::log::Goal;
 /// The storage gets ready for this many passes, which outlast its work for the next ones. Much earlier, the records
 /// that it prepares would no longer be the newest when their pass begins.
 const PREPARED_MAX: usize = 256;
+/// If the storage is not ready after this time, a pass takes what it can. The storage may need the room that this makes.
+const PREPARATION_MS_MAX: u64 = 10_000;
 
 /// The shards whose pass is due, those that have waited longest first.
 #[derive(Default)]
@@ -25,8 +27,9 @@ pub(super) struct Queue {
 
 struct Turn {
     shard: Key,
-    /// The target for which the storage gets ready. It does not rise, or else a busy shard would never be ready.
-    prepared_end: Option<u64>,
+    /// The target for which the storage gets ready, and since when. It does not rise, or else a busy shard would never
+    /// be ready.
+    prepared: Option<(u64, u64)>,
 }
 
 impl Queue {
@@ -35,7 +38,7 @@ impl Queue {
         if self.shards.insert(shard) {
             self.turns.push_back(Turn {
                 shard,
-                prepared_end: None,
+                prepared: None,
             });
         }
     }
@@ -53,7 +56,7 @@ impl Queue {
         busy: &BTreeSet<Key>,
         context: &mut Context,
     ) -> Option<(Key, Goal)> {
-        let (mut first_ready, mut first_unready) = (None, None);
+        let mut first_ready = None;
         let mut index = 0;
         while index < self.turns.len().min(PREPARED_MAX) {
             let shard = self.turns[index].shard;
@@ -63,18 +66,16 @@ impl Queue {
                 self.remove(index);
                 continue;
             };
-            let prepared_end = *self.turns[index].prepared_end.get_or_insert(goal.target);
-            let (id, wanted_end) = (replica.log.id(), prepared_end.min(goal.target));
-            let rewritable_end = context.storage.rewritable_end(id, wanted_end);
-            if rewritable_end < wanted_end {
-                first_unready = first_unready.or(Some(id));
-            } else {
+            let prepared = &mut self.turns[index].prepared;
+            let (prepared_end, since_ms) = *prepared.get_or_insert((goal.target, context.now_ms));
+            let (log, wanted_end) = (&replica.log, prepared_end.min(goal.target));
+            let rewritable_end = context.storage.rewritable_end(log.id(), wanted_end);
+            let takes_part = context.now_ms >= since_ms + PREPARATION_MS_MAX
+                && rewritable_end > log.compaction.done.target.max(log.start());
+            if rewritable_end >= wanted_end || takes_part {
                 first_ready = first_ready.or(Some((index, replica, goal, rewritable_end)));
             }
             index += 1;
-        }
-        if let Some(id) = first_unready {
-            context.syncs.request(id);
         }
 
         let (index, replica, mut goal, rewritable_end) = first_ready?;

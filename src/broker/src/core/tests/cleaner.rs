@@ -145,6 +145,20 @@ fn shard_that_waits_for_its_storage_holds_up_no_other() -> Checked {
 }
 
 #[test]
+fn storage_that_cannot_write_the_newest_records_has_the_older_ones_cleaned() -> Checked {
+    let mut world = quiet("1h");
+    let disk = world.machine(1).disk.clone();
+    disk.0.lock().unwritten = [(GROUP.0, 0)].into();
+    disk.0.lock().written_end = 8;
+    world.value_bytes = 200;
+    (0..10).try_for_each(|_| update(&mut world, 0..4))?;
+    world.run(15_000)?;
+    let stored = world.stored(1, 0);
+    assert_eq!((stored.marks.basis, stored.value(0)), (8, None));
+    Ok(())
+}
+
+#[test]
 fn delayed_pass_takes_the_records_that_have_arrived_meanwhile() -> Checked {
     let mut world = quiet("1h");
     world.machine(1).disk.0.lock().unwritten = [(GROUP.0, 0)].into();

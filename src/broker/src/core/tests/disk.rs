@@ -136,6 +136,8 @@ pub(super) struct Platter {
     pub(super) commits: Option<Vec<(u32, u64, bytes::Bytes)>>,
     /// The shards whose records are not in their files yet, so that no rewrite can begin.
     pub(super) unwritten: BTreeSet<Key>,
+    /// The offset up to which those shards can be rewritten all the same.
+    pub(super) written_end: u64,
     /// The rewrite that each shard has started last.
     drafts: BTreeMap<Key, (u64, Arc<[Record]>)>,
     /// The number of reads of old records for which the core's thread has waited.
@@ -375,8 +377,9 @@ impl Log for Disk {
     }
 
     fn rewritable_end(&mut self, id: ShardId, _: u64) -> u64 {
-        if self.0.lock().unwritten.contains(&key(id)) {
-            0
+        let platter = self.0.lock();
+        if platter.unwritten.contains(&key(id)) {
+            platter.written_end
         } else {
             u64::MAX
         }
@@ -395,7 +398,8 @@ impl Log for Disk {
             return Err(io::ErrorKind::StorageFull.into());
         }
         // Like a log whose records are not in their files yet.
-        if platter.unsynced.len() % 5 == 4 || platter.unwritten.contains(&key(id)) {
+        let is_written = crate::storage::end_of(offset, &records) <= platter.written_end;
+        if platter.unsynced.len() % 5 == 4 || platter.unwritten.contains(&key(id)) && !is_written {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         platter.drafts.insert(key(id), (offset, records));

@@ -394,6 +394,14 @@ impl Log for FileLog {
         settled_end
     }
 
+    fn wants_sync(&mut self) -> bool {
+        if !self.is_checkpoint_wanted {
+            return false;
+        }
+        self.poll_checkpoint();
+        self.checkpoint.is_none() && self.needs_checkpoint_for_rewrites()
+    }
+
     fn start_rewrite(
         &mut self,
         shard: ShardId,
@@ -435,7 +443,7 @@ impl Log for FileLog {
         // The records of stand-ins stay in memory until another checkpoint has written them.
         let is_due = self.wal.bytes() + written_once >= self.checkpoint_size()
             || !self.stand_ins.is_empty()
-            || self.is_checkpoint_wanted && self.rest_end.is_none_or(|end| end <= Instant::now());
+            || self.needs_checkpoint_for_rewrites();
         let begins_checkpoint = self.checkpoint.is_none() && is_due && self.wal.is_written();
         let changed = self.unstored_commits.drain();
         self.wal

@@ -55,6 +55,8 @@ struct Job {
     head: Option<Segment>,
     /// The segment that has records after the range, if any.
     tail: Option<Segment>,
+    /// The files with unreadable records that only gaps replace.
+    given_up: Vec<PathBuf>,
     limits: SegmentLimits,
     numbers: Range<u64>,
     draft: Arc<Mutex<Draft>>,
@@ -68,6 +70,10 @@ struct Job {
 impl Job {
     fn run(mut self, records: &[Record]) -> io::Result<()> {
         let Range { start, end } = self.offsets;
+        // A wrong length may hide intact records, which an administrator can still extract.
+        for path in &self.given_up {
+            let _ = fs::hard_link(path, path.with_extension(CORRUPT_EXTENSION));
+        }
         if let Some(head) = self.head.take() {
             self.copy(&head, head.start..start)?;
         }
@@ -229,6 +235,12 @@ impl FileLog {
         let head = head.flatten().filter(|head| head.start < offset);
         let tail = Some(last).filter(|last| last.end > offsets.end);
         let limits = log.segment_limits;
+        let mut given_up = Vec::new();
+        if records.iter().all(is_gap) && log.corrupt_range(offset).is_some() {
+            let replaced = log.segments.iter();
+            let replaced = replaced.filter(|own| own.start < offsets.end && own.end > offset);
+            given_up.extend(replaced.map(|segment| segment.path(&self.path, shard)));
+        }
         let copied = head.iter().chain(&tail).map(|segment| segment.bytes);
         self.check_room_for_rewrite(bytes_of(&records) + copied.sum::<u64>())?;
 
@@ -247,6 +259,7 @@ impl FileLog {
             offsets,
             head,
             tail,
+            given_up,
             limits,
             numbers,
             draft: Arc::clone(&draft),

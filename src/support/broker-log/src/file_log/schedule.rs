@@ -48,6 +48,11 @@ impl FileLog {
         Some((Arc::clone(checkpoint), part))
     }
 
+    /// Whether rewrites wait for a checkpoint, and the rest after the last one is over.
+    pub(super) fn needs_checkpoint_for_rewrites(&self) -> bool {
+        self.is_checkpoint_wanted && self.rest_end.is_none_or(|end| end <= Instant::now())
+    }
+
     fn release_memory(&mut self) {
         if self.release.take().is_some() {
             let kept = self

@@ -90,6 +90,13 @@ fn rewrites_of_many_shards_share_one_checkpoint() {
         log.sync().unwrap();
     }
     assert_eq!(log.wal.generation, generation + 1);
+
+    // An idle log asks for the sync that lists the new segments.
+    assert!(!log.wants_sync());
+    log.rest_end = None;
+    assert!(log.wants_sync());
+    log.sync().unwrap();
+    assert!(log.wal.generation == generation + 2 && !log.wants_sync());
 }
 
 #[test]
@@ -236,4 +243,19 @@ fn marks_after_a_lost_rewrite_are_not_believed() {
         .map(|entry| entry.unwrap().file_name());
     let kept = names.filter(|name| name.to_str().unwrap().starts_with("1-0-"));
     assert!(kept.count() > 1, "the files of the lost rewrite are kept");
+}
+
+#[test]
+fn file_is_kept_when_a_gap_replaces_its_unreadable_records() {
+    let (_kept, directory) = written(&VALUES);
+    let mut log = FileLog::open(&directory).unwrap();
+    let path = own_files(&log).remove(0);
+    // The zeros cover the length of the next record, which hides the rest.
+    edit(&path, "bravo", |rest| rest[..20].fill(0));
+    let bytes = fs::read(&path).unwrap();
+    log.read(ONE, 1, 1).unwrap_err();
+    assert_eq!(log.damaged_ranges(ONE).first(), Some(&(1..6)));
+    rewrite(&mut log, 1, &[gap(1..6, 5, 1)]);
+    assert_eq!(log.damaged_ranges(ONE), []);
+    assert_eq!(fs::read(path.with_extension("damaged")).unwrap(), bytes);
 }
