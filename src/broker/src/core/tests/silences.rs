@@ -407,17 +407,20 @@ fn leader_without_the_center_answers_its_appends_once_a_peer_names_a_successor()
 
 #[test]
 fn broker_that_keeps_freezing_becomes_suspect_and_stops_no_shard() {
-    const FREEZE_MS: u64 = 2_500;
-    const PERIOD_MS: u64 = 12_000;
-    for (fails_over_fast, load) in [(true, 2 * LOAD), (true, 0), (false, 2 * LOAD)] {
+    for (fails_over_fast, load, freeze_ms, period_ms) in [
+        (true, 2 * LOAD, 2_500, 12_000),
+        (true, 0, 2_500, 12_000),
+        (false, 2 * LOAD, 2_500, 12_000),
+        (true, 2 * LOAD, 3_000, 5_000),
+    ] {
         let (mut world, isr) = calm_world(fails_over_fast);
         world.load = load;
-        for _ in 0..6 {
+        for _ in 0..72_000 / period_ms {
             world.history.slowest_ms.clear();
-            world.machine(isr[0]).resumes_ms = world.now() + FREEZE_MS;
-            world.run(PERIOD_MS).unwrap();
+            world.machine(isr[0]).resumes_ms = world.now() + freeze_ms;
+            world.run(period_ms).unwrap();
         }
-        let case = format!("fast: {fails_over_fast}, load {load}");
+        let case = format!("fast: {fails_over_fast}, load {load}, every {period_ms} ms");
         let broker = world.center.state().broker(node_key(isr[0])).unwrap();
         assert!(broker.suspicion.is_some(), "{case}");
         let is_in_sync = |number| world.isr(number).contains(&isr[0]);

@@ -171,7 +171,8 @@ impl Brokers {
             for (node, broker) in &mut self.records {
                 if showing.contains(node) {
                     broker.record(Event::Shows(symptom), now);
-                } else {
+                } else if symptom != Symptom::Lagging || live.contains_key(node) {
+                    // A broker that misses its heartbeats has not caught up, or freezing would hide its lag.
                     broker.record(Event::Clears(symptom), now);
                 }
             }
