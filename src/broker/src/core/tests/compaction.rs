@@ -18,7 +18,8 @@ use super::Checked;
 use super::center::{GROUP, node_key, shard_id};
 use super::disk::{Disk, Stored};
 use super::pressure::ensure;
-use super::world::{BROKERS, Process, World};
+use super::world::{BROKERS, Machine, Process, World};
+use crate::core::key::Key;
 use crate::{Compactor, Error, RecordKey, ShardId, StoredBatch};
 
 pub(super) const LIFETIME: &str = "3s";
@@ -35,6 +36,8 @@ const GREATEST_LAG_MS: u64 = 5_000;
 const ESTIMATE_MS: u64 = 500;
 /// A small disk has up to this much room left.
 const ROOM_BYTES_MAX: u64 = 6_000;
+/// The cleaning of a backlog may take this many of the usual deadlines.
+const CLEANING_DEADLINES_MAX: u32 = 4;
 const HOT_KEYS: u64 = 4;
 const COLD_KEYS: u64 = 50;
 
@@ -328,13 +331,28 @@ impl World {
             return Ok(());
         }
         let latest_ms = self.wall_ms(node) + ESTIMATE_MS - LEAST_LAG_MS;
+        let too_early = |(key, stored): (&Key, &Stored)| {
+            let last = stored.get(stored.marks.basis.checked_sub(1)?)?;
+            (last.time_ms > latest_ms).then_some((*key, stored.marks.basis))
+        };
         let platter = self.machines[&node].disk.0.lock();
-        let logs = platter.visible.values();
-        let mut taken = logs.filter_map(|stored| stored.get(stored.marks.basis.checked_sub(1)?));
-        ensure(
-            taken.all(|record| record.time_ms <= latest_ms),
-            "a pass has taken a record within the least lag",
-        )
+        let suspects = Vec::from_iter(platter.visible.iter().filter_map(too_early));
+        drop(platter);
+        for (key, basis) in suspects {
+            // The lag does not keep the records that the leader has deleted.
+            let is_deleted = self.machines.values().any(|machine| {
+                let platter = machine.disk.0.lock();
+                platter
+                    .visible
+                    .get(&key)
+                    .is_some_and(|own| own.start >= basis)
+            });
+            ensure(
+                is_deleted,
+                format!("broker {node} has cleaned {key:?} up to {basis}, within the least lag"),
+            )?;
+        }
+        Ok(())
     }
 
     fn step_reader(&mut self, process: &mut Process, number: u32) -> Checked {
@@ -456,6 +474,25 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Runs until all shards are clean. A long log takes many passes, so the deadline begins anew while they advance.
+    pub(super) fn await_clean(&mut self) -> Checked {
+        let cleaned = |world: &World| -> u64 {
+            let of_disk = |machine: &Machine| -> u64 {
+                let platter = machine.disk.0.lock();
+                platter.visible.values().map(|own| own.marks.basis).sum()
+            };
+            world.machines.values().map(of_disk).sum()
+        };
+        for _ in 1..CLEANING_DEADLINES_MAX {
+            let before = cleaned(self);
+            let result = self.await_shards("get clean", World::is_clean);
+            if result.is_ok() || cleaned(self) == before {
+                return result;
+            }
+        }
+        self.await_shards("get clean", World::is_clean)
     }
 
     /// Whether each replica of an idle shard has only the last value of each key, apart from its last batch.

@@ -370,7 +370,7 @@ impl World {
                 self.load = 0;
                 self.allow_copies();
                 self.await_shards("become whole", World::is_whole)?;
-                self.await_shards("get clean", World::is_clean)?;
+                self.await_clean()?;
                 self.await_shards("free their disks", World::is_bounded)?;
                 self.await_shards("respond alike to producers", World::responds_alike)?;
                 return self.check_last(usize::MAX);

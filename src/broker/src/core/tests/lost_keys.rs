@@ -83,5 +83,5 @@ fn lost_record_is_given_up_once_and_only_when_no_replica_may_have_it() -> Checke
     );
 
     world.change_setting(MIN_LAG, None);
-    world.await_shards("get clean", World::is_clean)
+    world.await_shards("get clean", |world, _| world.is_clean(0))
 }

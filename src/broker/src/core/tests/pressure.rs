@@ -20,8 +20,9 @@ const LARGEST: u64 = APPEND_BYTES_MAX as u64 - 24;
 /// The most bytes that may wait for admission, a sync or a commit on one broker.
 const MEMORY_BYTES_MAX: u64 = 220 * MIB;
 const COLD_READERS: u64 = 16;
-const STALL_MS: u64 = 3_000;
-const STALL_PERIOD_MS: u64 = 3_300;
+/// Longer stalls would count as freezes, which another rule finds.
+const STALL_MS: u64 = 900;
+const STALL_PERIOD_MS: u64 = 1_200;
 /// A buffer that begins with random bytes. Large values are slices of it, so that they are all different and take no
 /// memory.
 static NOISE: LazyLock<Bytes> = LazyLock::new(|| {
