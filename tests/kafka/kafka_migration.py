@@ -129,9 +129,11 @@ def refused_topic_is_not_created_on_first_use(directory: Path) -> None:
     assert refusal(fleet.admin.create_topics([NewTopic(longest, 1, 9)])[longest].result) == "INVALID_REPLICATION_FACTOR"
     checked = fleet.admin.create_topics([NewTopic("checked", 1, config=impossible)], validate_only=True)
     assert refusal(checked["checked"].result) == "INVALID_CONFIG"
-    restart(fleet, 1, "--no-auto-create")
     for node in NODES:
         assert [use(topic, node) for topic in (TOPIC, longest)] == [KafkaError.UNKNOWN_TOPIC_OR_PART] * 2, node
+    restart(fleet, 3)
+    assert use(TOPIC, 3) == KafkaError.UNKNOWN_TOPIC_OR_PART
+    restart(fleet, 1, "--no-auto-create")
     assert use("checked", 1) == KafkaError.UNKNOWN_TOPIC_OR_PART
     assert use("checked", 2) == 0
 
@@ -146,8 +148,10 @@ def acls_are_disabled(directory: Path) -> None:
     admin = Fleet(directory).admin
     resource = (ResourceType.TOPIC, TOPIC, ResourcePatternType.LITERAL)
     fields = (*resource, "User:reader", "*", AclOperation.READ, AclPermissionType.ALLOW)
+    # librdkafka ignores the error of DescribeAcls. This filter matches all.
+    anything = struct.pack(">bhbhhbb", 1, -1, 1, -1, -1, 1, 1)
+    assert Connection(1).call(wire.DESCRIBE_ACLS, 1, anything).take("ih")[1] == KafkaError.SECURITY_DISABLED
     for future in (
-        admin.describe_acls(AclBindingFilter(*fields)),
         *admin.create_acls([AclBinding(*fields)]).values(),
         *admin.delete_acls([AclBindingFilter(*fields)]).values(),
     ):
@@ -204,11 +208,23 @@ def new_cluster_has_an_id_of_its_own(directory: Path) -> None:
     assert cluster_id(1) != first
 
 
-def upgraded_cluster_keeps_its_id(directory: Path) -> None:
+def upgraded_cluster_keeps_its_id_and_promises_only_what_all_brokers_keep(directory: Path) -> None:
     fleet = Fleet(directory, program=os.environ["KAFKA_BASELINE"])
     fleet.program = os.environ["KAFKA"]
     restart(fleet, 1)
     assert [cluster_id(node) for node in NODES] == ["main"] * 3
+
+    def create() -> int:
+        config = string("min.compaction.lag.ms") + string("60000")
+        topic = string(TOPIC) + struct.pack(">ih", 1, 3) + array() + array(config)
+        response = Connection(1).call(wire.CREATE_TOPICS, 2, array(topic) + struct.pack(">i?", 10_000, False))
+        _throttle_and_count, _name = response.take("ii"), response.string()
+        return int(response.take("h"))
+
+    assert create() == KafkaError.INVALID_CONFIG
+    for node in (2, 3):
+        restart(fleet, node)
+    until("the creation", lambda: create() == 0)
 
 
 TESTS = (
@@ -218,5 +234,5 @@ TESTS = (
     acls_are_disabled,
     offsets_are_stable_and_can_be_deleted,
     new_cluster_has_an_id_of_its_own,
-    upgraded_cluster_keeps_its_id,
+    upgraded_cluster_keeps_its_id_and_promises_only_what_all_brokers_keep,
 )

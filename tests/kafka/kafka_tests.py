@@ -16,6 +16,7 @@ import kafka
 from confluent_kafka import OFFSET_INVALID, Consumer, Producer, TopicPartition
 from confluent_kafka.admin import ConfigResource, NewPartitions
 
+import kafka_cleaner
 import kafka_compaction
 import kafka_configs
 import kafka_degraded
@@ -284,6 +285,7 @@ TESTS: dict[str, Callable[[Path], None]] = {
             *kafka_degraded.TESTS,
             *kafka_configs.TESTS,
             *kafka_compaction.TESTS,
+            *kafka_cleaner.TESTS,
             *kafka_migration.TESTS,
             upgrade_keeps_producers_and_offsets,
             compressed_batches_are_kept_and_found_by_time,

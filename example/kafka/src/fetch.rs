@@ -35,6 +35,8 @@ struct Partition {
     shard: Result<ShardId, ResponseError>,
     /// How many of Kafka's offsets each offset of the log stands for.
     scale: u64,
+    /// The log's offset at which the client has asked.
+    requested: u64,
     /// The log's offset after `batches`.
     offset: u64,
     committed: Option<Range<u64>>,
@@ -146,11 +148,13 @@ impl Partition {
         } else {
             1
         };
+        let offset = wanted.fetch_offset as u64 / scale;
         Partition {
             scale,
             index: wanted.partition,
             shard: server.partition(topic, wanted.partition),
-            offset: wanted.fetch_offset as u64 / scale,
+            requested: offset,
+            offset,
             committed: None,
             batches: Vec::new(),
             size: Size::new(wanted.partition_max_bytes),
@@ -262,6 +266,11 @@ impl Partition {
         frame.fields.put_i32(0); // aborted_transactions
         if version >= PREFERRED_REPLICA_VERSION {
             frame.fields.put_i32(-1);
+        }
+        // No record follows a gap of records that were given up, so only an empty batch takes a client to the end.
+        if self.batches.is_empty() && self.is_at_end() && self.offset > self.requested {
+            frame.fields.put_i32(records::RECORDS_AT as i32);
+            return records::write_empty(self.offset * self.scale - 1, frame);
         }
         frame.fields.put_i32(self.size.bytes as i32);
         for batch in &self.batches {

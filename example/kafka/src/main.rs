@@ -31,7 +31,7 @@ use placement_broker::client::cluster::cluster;
 use placement_broker::{Broker, FileLog, Port, SplitManifest, WriteOnce};
 
 use compactor::KafkaCompactor;
-use configs::KNOWS_CLEANUP_POLICY;
+use configs::{KNOWS_CLEANUP_POLICY, KNOWS_LAGS};
 use groups::{Coordinator, STORES_MEMBERS};
 use server::{NODES_MAX, Server};
 
@@ -78,7 +78,8 @@ async fn main() -> anyhow::Result<()> {
     let cluster = cluster("kafka", &flags.cluster);
     let registration = (flags.broker.registration(cluster.clone())?)
         .label(STORES_MEMBERS, "true")
-        .label(KNOWS_CLEANUP_POLICY, "true");
+        .label(KNOWS_CLEANUP_POLICY, "true")
+        .label(KNOWS_LAGS, "true");
     let port = Port::reserve(flags.broker.listen())
         .await
         .context("--listen")?;

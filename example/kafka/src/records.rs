@@ -236,6 +236,16 @@ pub fn write(batch: &StoredBatch, frame: &mut Frame) {
     frame.put_shared(records);
 }
 
+/// Adds a batch without records to a fetch, as Kafka's cleaner leaves one. It takes only this offset.
+pub fn write_empty(offset: u64, frame: &mut Frame) {
+    // The epochs, the timestamps, the producer and its sequence are all -1.
+    let mut header = vec![u8::MAX; RECORDS_AT];
+    (&mut header[..]).put_u64(offset);
+    header[MAGIC_AT] = 2;
+    header[ATTRIBUTES_AT..LAST_OFFSET_DELTA_AT + 4].fill(0);
+    frame.fields.put_slice(&with_count(header, 0, NO_TIMESTAMP));
+}
+
 pub struct Found {
     pub offset: i64,
     pub timestamp: i64,

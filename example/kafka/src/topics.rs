@@ -222,10 +222,11 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<(NewGroup, Policy), R
         replicas,
         ..Policy::default()
     });
+    let defaults = configs.clone();
     for config in &topic.configs {
         configs.set(&config.name, config.value.as_deref().unwrap_or_default())?;
     }
-    configs.check()?;
+    configs.check(&defaults, &server.broker.view().layout())?;
     let group = NewGroup::new(topic.name.as_str(), partitions);
     let group = configs.apply_to(group);
     Ok((group, configs.policy))

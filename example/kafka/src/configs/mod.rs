@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use placement_broker::client::cluster::{Group, GroupChange};
 
-pub use topic::{Configs, KNOWS_CLEANUP_POLICY, rules_of};
+pub use topic::{Configs, KNOWS_CLEANUP_POLICY, KNOWS_LAGS, rules_of};
 
 use crate::api::check_items;
 use crate::server::Server;
@@ -152,7 +152,7 @@ async fn alter(
     let old = Configs::of(&group, Some(&settings));
     let mut new = old.clone();
     edit(&mut new)?;
-    new.check()?;
+    new.check(&old, &server.broker.view().layout())?;
     if validate_only || new == old {
         return Ok(());
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
 use placement_broker::RetentionLimit;
-use placement_broker::client::cluster::{Group, GroupSettings, Layout, NewGroup, Policy};
+use placement_broker::client::cluster::{Group, GroupSettings, Layout, NewGroup, Node, Policy};
 
 use super::table::{
     self, CLEANUP_POLICY, COMPACT, CONFIGS, DELETE, DELETE_RETENTION_MS, Kind, LOG_APPEND_TIME,
@@ -20,6 +20,18 @@ use crate::topics::{Refusal, refuse};
 
 /// The label of a broker that knows `cleanup.policy`. Version 0.8.0 takes a broker without it for an older one.
 pub const KNOWS_CLEANUP_POLICY: &str = "knows-cleanup-policy";
+
+/// The label of a broker that keeps to the [`NEWER_CONFIGS`].
+pub const KNOWS_LAGS: &str = "knows-lags";
+/// The configs that a broker of version 0.8.0 ignores.
+const NEWER_CONFIGS: [&str; 6] = [
+    MIN_LAG_MS,
+    MAX_LAG_MS,
+    MAX_MESSAGE_BYTES,
+    TIMESTAMP_AFTER_MS,
+    TIMESTAMP_BEFORE_MS,
+    TIMESTAMP_TYPE,
+];
 
 /// The names of the center's settings.
 const RETENTION: &str = "retention";
@@ -169,11 +181,23 @@ impl Configs {
         }
     }
 
-    /// Checks the configs against each other, once all of a request are set.
-    pub fn check(&self) -> Result<(), Refusal> {
+    /// Checks what a request has changed in the `old` configs, against the other configs and against the brokers.
+    pub fn check(&self, old: &Configs, layout: &Layout) -> Result<(), Refusal> {
+        let has_changed = |name: &str| self.get(name) != old.get(name);
         let [least_ms, greatest_ms] = LAGS.map(|(name, _)| self.get(name).parse::<u64>().ok());
-        if least_ms > greatest_ms {
+        if least_ms > greatest_ms && LAGS.iter().any(|(name, _)| has_changed(name)) {
             let reason = format!("{MIN_LAG_MS} must not exceed {MAX_LAG_MS}");
+            return refuse(ResponseError::InvalidConfig, reason);
+        }
+        let is_promised = |name: &&str| has_changed(name) && self.get(name) != self.default(name);
+        let is_older = |node: &&Node| {
+            let labels = node.labels.as_ref();
+            labels.is_none_or(|labels| !labels.others.contains_key(KNOWS_LAGS))
+        };
+        if let Some(name) = NEWER_CONFIGS.into_iter().find(is_promised)
+            && let Some(older) = layout.nodes.values().find(is_older)
+        {
+            let reason = format!("broker {} would ignore {name}; upgrade it first", older.id);
             return refuse(ResponseError::InvalidConfig, reason);
         }
         Ok(())
