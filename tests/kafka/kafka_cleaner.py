@@ -1,4 +1,4 @@
-"""When the cleaner removes records under the example's defaults, and what it does about a full disk and a lost record."""
+"""The cleaner under the example's defaults, on a full disk and with a lost record."""
 
 from pathlib import Path
 
