@@ -20,7 +20,7 @@ const STORE_BACKOFF: Duration = Duration::from_millis(100);
 
 pub struct RefusedNames {
     registry: Registry,
-    /// Those that the center does not have yet.
+    /// The refused names that the center does not have yet.
     unstored: Mutex<BTreeSet<String>>,
 }
 
@@ -63,7 +63,7 @@ impl RefusedNames {
         }
     }
 
-    /// Those of all brokers.
+    /// The names that any broker has refused.
     pub async fn all(&self) -> Result<BTreeSet<String>, Error> {
         let mut names = self.unstored.lock().clone();
         for counter in self.counters(PREFIX.to_owned(), true).await? {

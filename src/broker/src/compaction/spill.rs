@@ -101,7 +101,7 @@ pub(super) struct Spill {
     merged_key: Option<Vec<u8>>,
     /// The offsets of the part that is loaded.
     loaded: Range<u64>,
-    /// Those among them of the records that are the last of their keys, in order.
+    /// The offsets of the loaded part's records that are the last of their keys, in order.
     loaded_lasts: Vec<u64>,
 }
 

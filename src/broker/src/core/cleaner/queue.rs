@@ -1,6 +1,6 @@
 //! The order in which the replicas get their passes.
 //!
-//! A storage may have to write a shard's newest records to their files before it can rewrite them. It is told of the
+//! A storage may have to write a shard's newest records to their files before it can rewrite them. It learns of the
 //! next passes in advance, so that it does that for all of them at once, and no pass waits for it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -2,7 +2,7 @@
 //!
 //! The *truth* is the full history of each shard, taken from the first replica that commits each record. Every replica
 //! that may lead must arrive at its state. So must every reader, unless it has exceeded the tombstones' lifetime and a
-//! read has told it so.
+//! read has reported that.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -12,9 +12,9 @@ use crate::core::context::Context;
 /// Which records are kept from the cleaner. The default keeps none.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Hold {
-    /// Those up to this age,
+    /// The greatest age of a kept record.
     pub(crate) lag_ms: u64,
-    /// as far as they take at most this many bytes.
+    /// The most bytes that the kept records take together.
     pub(crate) bytes_max: u64,
 }
 
