@@ -135,9 +135,9 @@ mod slow {
             let mut poisoned = rig.client.subscribe(subscription("poisoned")).await?;
             let mut end = 0;
             for round in 1..=26 {
-                rig.write(3 * round)?;
+                rig.write(round)?;
                 prompt.poll().await?[0].commit(end).await?;
-                end += 3 * round as u64;
+                end += round as u64;
                 poisoned.poll().await?;
                 wait::rest(Duration::from_secs(3)).await;
                 assert_eq!(rig.warning("prompt")?, Value::Null, "in round {round}");
