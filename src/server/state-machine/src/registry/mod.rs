@@ -8,6 +8,7 @@ mod history;
 mod owners;
 mod reader;
 mod store;
+mod waiters;
 
 pub use follow::{Follower, Part, Payload, RegistryFilter};
 pub use health_checks::{DueCheck, HealthCheckSchedule};

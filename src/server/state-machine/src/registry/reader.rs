@@ -2,10 +2,12 @@
 //! must hold it briefly.
 
 use super::history::{Delta, History};
+use super::waiters::{Waiters, queue};
 use mutants::mutant;
-use parking_lot::RwLock;
-use registry::entity::ClusterId;
+use parking_lot::{Mutex, RwLock};
+use registry::entity::{ClusterId, Entry, EntryKey, Holder};
 use registry::{Counters, Event, State};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The registry state as of the last applied command.
@@ -14,6 +16,8 @@ pub struct RegistryReader {
     inner: RwLock<Inner>,
     /// Revision of the newest change that is committed to the state store.
     revision: watch::Sender<u64>,
+    /// Locked after `inner`, if both are needed.
+    waiters: Mutex<Waiters>,
 }
 
 #[derive(Debug)]
@@ -36,6 +40,7 @@ impl RegistryReader {
         RegistryReader {
             revision: watch::Sender::new(state.revision()),
             inner: RwLock::new(Inner::new(state)),
+            waiters: Mutex::default(),
         }
     }
 
@@ -65,6 +70,22 @@ impl RegistryReader {
         }
     }
 
+    /// Waits until `holder` is not in the queue of `claim`, and returns the claim as it is then; `None` if it is free.
+    /// Other changes do not wake the caller. Cancel-safe.
+    pub async fn dequeued(&self, claim: &EntryKey, holder: &Holder) -> Option<Arc<Entry>> {
+        loop {
+            // The state stays locked until the request is added, so that no change can come between.
+            let left_rx = {
+                let inner = self.inner.read();
+                if !queue(&inner.state, claim).any(|known| known.is_still(holder)) {
+                    return inner.state.get(claim).cloned();
+                }
+                self.waiters.lock().add(claim, holder)
+            };
+            let _ = left_rx.await;
+        }
+    }
+
     /// Subscribes to the revision of the last committed change.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.revision.subscribe()
@@ -78,6 +99,7 @@ impl RegistryReader {
         let mut inner = self.inner.write();
         let (done, events) = work(&mut inner.state);
         inner.history.add(&events);
+        self.waiters.lock().record(&events);
         (done, inner.state.counters(), events)
     }
 
@@ -94,16 +116,19 @@ impl RegistryReader {
         let old = std::mem::replace(&mut *self.inner.write(), fresh);
         // It may be large, so drop it after releasing the lock.
         drop(old);
+        self.waiters.lock().record_all();
         self.notify();
     }
 
-    /// Notifies subscribers of the committed revision.
+    /// Notifies subscribers of the committed revision, and wakes the requests that have left a queue.
     pub(super) fn notify(&self) {
-        let newest = self.inner.read().state.revision();
+        let inner = self.inner.read();
+        let newest = inner.state.revision();
         self.revision.send_if_modified(|revision| {
             let is_new = *revision != newest;
             *revision = newest;
             is_new
         });
+        self.waiters.lock().wake(&inner.state);
     }
 }

@@ -5,6 +5,9 @@ use crate::versioned::encode;
 use placement_model::entity::BrokerKey;
 use registry::entity::*;
 use registry::{ClaimRequest, CommandContext, HealthReport, Registration, State};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, Wake, Waker};
 use storage::{Applied, Stores};
 
 const CLUSTER: ClusterId = ClusterId(1);
@@ -260,6 +263,68 @@ fn large_owner_removal_is_delivered_in_parts() {
     }
     assert_eq!(sizes.iter().sum::<usize>(), 41, "the service, too");
     assert!(sizes.iter().all(|count| *count <= 10), "{sizes:?}");
+}
+
+/// Counts the wake-ups of one future.
+#[derive(Default)]
+struct WakeCount(AtomicUsize);
+
+impl Wake for WakeCount {
+    fn wake(self: Arc<Self>) {
+        self.0.fetch_add(1, Ordering::Relaxed);
+    }
+}
+
+#[test]
+fn waiter_is_woken_only_when_it_leaves_the_queue() {
+    let mut rig = Rig::new();
+    for lease in 1..=4 {
+        rig.apply(&bid(Owner::Lease(lease)));
+    }
+    let published = rig.store.published();
+    let lock = EntryKey {
+        cluster: CLUSTER,
+        key: Key::Claim(Purpose::Lock, "l".to_owned()),
+    };
+    let holders = [2, 3, 4].map(|lease| holder(Owner::Lease(lease)));
+    let counts = [(); 3].map(|()| Arc::new(WakeCount::default()));
+    let mut waits = (holders.each_ref()).map(|holder| Box::pin(published.dequeued(&lock, holder)));
+    let mut poll = |index: usize| {
+        let waker = Waker::from(Arc::clone(&counts[index]));
+        waits[index].as_mut().poll(&mut Context::from_waker(&waker))
+    };
+    let woken = || (counts.each_ref()).map(|count| count.0.load(Ordering::Relaxed));
+    for index in 0..3 {
+        assert!(poll(index).is_pending());
+    }
+
+    rig.apply(&Command::Add {
+        cluster: CLUSTER,
+        name: "other".to_owned(),
+        add: 1,
+        expected: None,
+    });
+    rig.apply(&bid(Owner::Lease(5)));
+    assert_eq!(woken(), [0, 0, 0]);
+
+    let release = |lease| Command::Release {
+        cluster: CLUSTER,
+        purpose: Purpose::Lock,
+        name: "l".to_owned(),
+        holder: holder(Owner::Lease(lease)),
+        token: None,
+    };
+    rig.apply(&release(1));
+    assert_eq!(woken(), [1, 0, 0], "the next waiter has the lock");
+    assert_eq!(poll(0), Poll::Ready(rig.state().get(&lock).cloned()));
+    rig.apply(&release(4));
+    assert_eq!(woken(), [1, 0, 1], "the last waiter has withdrawn");
+    assert!(poll(2).is_ready());
+
+    let empty = storage::memory_stores(FAMILIES);
+    rig.store.restore(&empty.state.view()).unwrap();
+    assert_eq!(woken(), [1, 1, 1], "a snapshot has removed the lock");
+    assert_eq!(poll(1), Poll::Ready(None));
 }
 
 #[test]

@@ -10,14 +10,12 @@ use registry::entity::{Claim, Entry, EntryKey, Holder, Key, Millis, Purpose};
 use registry::{ClaimRequest, Command};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// Longest wait of one request.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Time reserved at the end of a request to leave the queue and respond: a quarter of what remains, at most this.
 const WITHDRAWAL_TIME: Duration = Duration::from_secs(1);
-/// Minimum interval between a waiter's checks of the registry, since there may be many waiters.
-const POLL_INTERVAL_MIN: Duration = Duration::from_millis(5);
 
 /// An attempt to acquire a claim.
 pub struct Bid {
@@ -78,6 +76,8 @@ impl Claims<'_> {
         if acquired || !bid.waits {
             return Ok(((acquired, Some(claim)), revision));
         }
+        // The claim lists the whole queue, of which every waiter would otherwise keep a copy.
+        drop(claim);
         let left = (store.deadline.at()).saturating_duration_since(Instant::now());
         let until = Instant::now() + wait.min(left - WITHDRAWAL_TIME.min(left / 4));
         let claim = match self.wait_for_claim(&bid, revision, until).await? {
@@ -100,25 +100,16 @@ impl Claims<'_> {
         revision: u64,
         until: Instant,
     ) -> Result<Option<Claim>> {
-        let mut changes = self.registry.local().subscribe();
+        let (local, key) = (self.registry.local(), entry_key(bid));
         let waiting = async {
-            self.registry.local().reached(revision).await;
-            loop {
-                changes.mark_unchanged();
-                let entry = self.claim_entry(bid);
-                let Some(Entry::Claim(claim)) = entry.as_deref() else {
-                    return None;
-                };
-                if claim.holder.is_still(&bid.holder) {
-                    return Some(claim.clone());
+            local.reached(revision).await;
+            let entry = local.dequeued(&key, &bid.holder).await;
+            match entry.as_deref() {
+                Some(Entry::Claim(claim)) if claim.holder.is_still(&bid.holder) => {
+                    Some(claim.clone())
                 }
-                // Another process may have replaced this bidder in the queue.
-                let mut waiting = claim.waiting.iter();
-                if !waiting.any(|waiter| waiter.holder.is_still(&bid.holder)) {
-                    return None;
-                }
-                sleep(POLL_INTERVAL_MIN).await;
-                changes.changed().await.ok()?;
+                // The bidder's owner has ended, or another process has replaced it in the queue.
+                _ => None,
             }
         };
         let raft = self.registry.store.raft;
@@ -152,13 +143,8 @@ impl Claims<'_> {
 
     /// Returns the local registry entry that `bid` is for; `None` if the claim is free.
     fn claim_entry(self, bid: &ClaimRequest) -> Option<Arc<Entry>> {
-        let place = EntryKey {
-            cluster: bid.cluster,
-            key: Key::Claim(bid.purpose, bid.name.clone()),
-        };
-        self.registry
-            .local()
-            .read(|state| state.get(&place).cloned())
+        let key = entry_key(bid);
+        self.registry.local().read(|state| state.get(&key).cloned())
     }
 
     /// Releases a claim of `holder`, or leaves its queue; with a `token`, only if it is held under that one. Returns
@@ -210,5 +196,12 @@ impl Claims<'_> {
             }
             _ => Ok((false, self.registry.local().revision())),
         }
+    }
+}
+
+fn entry_key(bid: &ClaimRequest) -> EntryKey {
+    EntryKey {
+        cluster: bid.cluster,
+        key: Key::Claim(bid.purpose, bid.name.clone()),
     }
 }
