@@ -6,6 +6,7 @@ use crate::entity::*;
 use crate::reply::{Rejection, Reply};
 use mutants::mutant;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Maximum length of a holder id, in bytes.
 const ID_MAX: usize = 256;
@@ -127,7 +128,7 @@ impl Edit<'_> {
         } else {
             0
         };
-        let next = claim.waiting.remove(next);
+        let next = Arc::unwrap_or_clone(claim.waiting.remove(next));
         let mut passed = self.granted(next, claim.waiting);
         if mutant!(TokenKept) {
             passed.token = claim.token;
@@ -142,7 +143,7 @@ impl Edit<'_> {
         mut claim: Claim,
         ends: &BTreeMap<Owner, u64>,
     ) {
-        let end = |waiter: &Waiter| ends.get(&waiter.holder.owner).copied();
+        let end = |waiter: &Arc<Waiter>| ends.get(&waiter.holder.owner).copied();
         let mut waiting = std::mem::take(&mut claim.waiting).into_iter();
         while let Some(ended) = ends.get(&claim.holder.owner)
             && !mutant!(DeadKeepClaims)
@@ -155,7 +156,7 @@ impl Edit<'_> {
             };
             claim = Claim {
                 token: *ended,
-                ..self.granted(next, Vec::new())
+                ..self.granted(Arc::unwrap_or_clone(next), Vec::new())
             };
         }
         let waiting = waiting.filter(|waiter| end(waiter).is_none() || mutant!(DeadWait));
@@ -163,7 +164,7 @@ impl Edit<'_> {
         self.put(entry_key, Entry::Claim(claim));
     }
 
-    fn granted(&self, to: Waiter, waiting: Vec<Waiter>) -> Claim {
+    fn granted(&self, to: Waiter, waiting: Vec<Arc<Waiter>>) -> Claim {
         Claim {
             holder: to.holder,
             token: self.revision,
@@ -182,8 +183,8 @@ fn queued(mut claim: Claim, waiter: &Waiter, waits: bool) -> Result<Claim, Rejec
     let mut queue = claim.waiting.iter();
     let at = queue.position(|known| known.holder.is(&waiter.holder));
     match (waits, at) {
-        (true, Some(at)) => claim.waiting[at] = waiter.clone(),
-        (true, None) => claim.waiting.push(waiter.clone()),
+        (true, Some(at)) => claim.waiting[at] = Arc::new(waiter.clone()),
+        (true, None) => claim.waiting.push(Arc::new(waiter.clone())),
         (false, Some(at)) if claim.waiting[at].holder.is_still(&waiter.holder) => {
             claim.waiting.remove(at);
         }

@@ -2,7 +2,8 @@
 
 use super::identity::StoredHolder;
 use super::{Identity, Millis, Owner};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::sync::Arc;
 
 /// A resource with one holder at a time. A claim without a holder is not stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,8 +14,23 @@ pub struct Claim {
     pub token: u64,
     /// When the hold expires, even if the owner is still alive.
     pub until: Option<Millis>,
-    /// The queue of waiters, first come first served.
-    pub waiting: Vec<Waiter>,
+    /// The queue of waiters, first come first served. The versions of a claim that are kept for watchers share them.
+    #[serde(
+        serialize_with = "serialize_queue",
+        deserialize_with = "deserialize_queue"
+    )]
+    pub waiting: Vec<Arc<Waiter>>,
+}
+
+fn serialize_queue<S: Serializer>(queue: &[Arc<Waiter>], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(queue.iter().map(|waiter| &**waiter))
+}
+
+fn deserialize_queue<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<Arc<Waiter>>, D::Error> {
+    let queue = Vec::<Waiter>::deserialize(deserializer)?;
+    Ok(queue.into_iter().map(Arc::new).collect())
 }
 
 /// The holder of a claim, or a waiter for it.

@@ -4,6 +4,7 @@ use super::fixture::*;
 use crate::entity::*;
 use crate::{ClaimRequest, Command, Rejection, Reply};
 use std::assert_matches;
+use std::sync::Arc;
 
 #[test]
 fn failed_acquire_returns_current_holder() {
@@ -19,6 +20,17 @@ fn failed_acquire_returns_current_holder() {
     );
     let again = fixture.apply(lock(first, false));
     assert_eq!(again.events, [], "a retry changes nothing");
+}
+
+#[test]
+fn versions_of_a_claim_share_their_waiters() {
+    let mut fixture = Fixture::new();
+    let (first, second) = (fixture.node(1), fixture.node(2));
+    fixture.bid(first, true);
+    let (_, before) = fixture.bid(second, true);
+    let (_, after) = fixture.bid(Owner::Lease(1), true);
+    assert_eq!(after.waiting.len(), 2);
+    assert!(Arc::ptr_eq(&before.waiting[0], &after.waiting[0]));
 }
 
 #[test]

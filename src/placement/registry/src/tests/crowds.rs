@@ -36,7 +36,7 @@ fn queue(name: &str, leases: &[i64]) -> (EntryKey, Entry) {
         holder: waiting.next().expect("at least one lease").holder,
         token: 1,
         until: None,
-        waiting: waiting.collect(),
+        waiting: waiting.map(Arc::new).collect(),
     };
     let entry_key = at(Key::Claim(Purpose::Lock, name.to_owned()));
     (entry_key, Entry::Claim(claim))

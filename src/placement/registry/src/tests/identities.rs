@@ -82,7 +82,7 @@ fn superseded_process_cannot_dequeue_its_successor() {
     let waiting = acquire_as(run(2), true);
     assert_eq!(waiting.len(), 1, "in the place of the first");
     assert_eq!(acquire_as(run(1), false), waiting);
-    assert_eq!(acquire_as(run(2), false), []);
+    assert!(acquire_as(run(2), false).is_empty());
 }
 
 #[test]
