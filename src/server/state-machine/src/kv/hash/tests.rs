@@ -4,6 +4,8 @@ use super::*;
 use crate::kv::Rejection;
 use crate::kv::tests::fixture::{Command, Fixture};
 use std::assert_matches;
+use std::cell::Cell;
+use storage::View;
 
 fn hash(fixture: &Fixture, revision: i64) -> HistoryHash {
     let view = fixture.stores.state.view();
@@ -85,4 +87,111 @@ fn hash_can_be_cancelled() {
     let view = fixture.stores.state.view();
     let hash = crate::kv::history_hash(&view, 0, || false).expect("readable");
     assert_eq!(hash, None);
+}
+
+/// The hash by its definition, with a lookup for each change.
+fn defined_hash(snapshot: &Snapshot<'_, View>, at: i64) -> u32 {
+    let is_live = has_live_keys(snapshot, at).unwrap();
+    let kept_at = if is_live { at } else { snapshot.compacted };
+    let mut hashed = BUCKET.to_vec();
+    let mut rows = (snapshot.reader.scan(REVISION, &[], None, Order::Forward)).unwrap();
+    while let Some((key, row)) = rows.entry() {
+        let (position, change) = (Position::decode(key).unwrap(), Change::decode(row).unwrap());
+        let key = Bytes::copy_from_slice(change.key);
+        let is_compacted = position.main <= snapshot.compacted;
+        let kv = if change.is_tombstone {
+            let tombstone = KeyValue {
+                key,
+                ..KeyValue::default()
+            };
+            (!is_compacted).then_some(tombstone)
+        } else {
+            let visible_at = if is_compacted { kept_at } else { position.main };
+            let found = snapshot.get(change.key, visible_at).unwrap();
+            let found = found.filter(|found| found.record().unwrap().position() == position);
+            found.map(|found| {
+                let value = found.value(snapshot.reader).unwrap();
+                found.record().unwrap().to_key_value(key, value)
+            })
+        };
+        if let Some(kv) = kv.filter(|_| position.main <= at) {
+            hashed.extend(position.main.to_be_bytes());
+            hashed.push(b'_');
+            hashed.extend(position.sub.to_be_bytes());
+            hashed.extend(change.is_tombstone.then_some(b't'));
+            hashed.extend(kv.encode_to_vec());
+        }
+        rows.advance().unwrap();
+    }
+    crc32c(&hashed)
+}
+
+#[test]
+fn scans_give_the_defined_hash_with_any_window() {
+    let keys: [&[u8]; 5] = [b"a", b"a\0", b"b", b"c", b"\0"];
+    let mut fixture = Fixture::new();
+    for step in 0..60_usize {
+        if step == 20 {
+            fixture.raise_format();
+        }
+        let revision = fixture.published.revision();
+        match step % 20 {
+            7 => _ = fixture.delete(b"a", b"c"),
+            10 | 18 => _ = fixture.compact(revision - 2).unwrap(),
+            12 => _ = fixture.housekeep(),
+            14 => fixture.housekeep_fully(),
+            16 => _ = fixture.delete(b"\0", b"\0"),
+            _ => _ = fixture.put(keys[step * 3 % 7 % 5], &vec![7; step % 4 * 1500]),
+        }
+        let view = fixture.stores.state.view();
+        let snapshot = Snapshot::open(&view).unwrap();
+        for at in snapshot.compacted.max(1)..=snapshot.revision {
+            let expected = defined_hash(&snapshot, at);
+            for window in [1, 3, WINDOW_CHANGES] {
+                let found = hash_in_windows(&snapshot, at, window, &|| true).unwrap();
+                assert_eq!(found.unwrap().hash, expected, "{step}, {at}, {window}");
+            }
+        }
+    }
+}
+
+/// A view that counts its lookups and scans.
+struct Counting {
+    view: View,
+    reads: Cell<usize>,
+}
+
+impl Read for Counting {
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
+        self.reads.set(self.reads.get() + 1);
+        self.view.get(family, key)
+    }
+
+    fn scan(
+        &self,
+        family: Family,
+        start: &[u8],
+        end: Option<&[u8]>,
+        order: Order,
+    ) -> Result<Cursor<'_>> {
+        self.reads.set(self.reads.get() + 1);
+        self.view.scan(family, start, end, order)
+    }
+}
+
+#[test]
+fn reads_of_a_hash_do_not_grow_with_the_changes() {
+    let reads = |changes: u8| {
+        let mut fixture = Fixture::new();
+        for number in 0..changes {
+            fixture.put(&[b'k', number / 2], b"v");
+        }
+        let counting = Counting {
+            view: fixture.stores.state.view(),
+            reads: Cell::new(0),
+        };
+        crate::kv::history_hash(&counting, 0, || true).unwrap();
+        counting.reads.get()
+    };
+    assert_eq!(reads(100), reads(4));
 }
