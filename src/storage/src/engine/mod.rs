@@ -13,7 +13,7 @@ pub(crate) use cache::{Cache, block_cache};
 pub(crate) use memory::MemoryEngine;
 pub use memory_disk::{Crash, Fault, Loss, MemoryDisk, memory_stores};
 pub(crate) use memory_disk::{IdentityDevice, MemoryMarker, MemoryStateDir};
-pub(crate) use rocks::{RocksCursor, RocksEngine};
+pub(crate) use rocks::{Load, RocksCursor, RocksEngine};
 pub(crate) use rocks_options::Profile;
 
 use crate::cursor::is_empty_range;
@@ -164,6 +164,23 @@ impl Engine {
             Kind::Rocks(engine) => engine.write(changes, durability),
             Kind::Memory(engine) => engine.write(changes, durability),
         })
+    }
+
+    /// Adds puts to a new database, faster than [`write`](Self::write). The keys of a column family must ascend, also
+    /// from call to call. They may be unreadable until [`finish_load`](Self::finish_load), and are durable after a
+    /// flush that follows it.
+    pub(crate) fn load(&self, load: &mut Load, changes: &Changes<'_>) -> Result<()> {
+        self.guarded(Error::Write, || match &self.kind {
+            Kind::Rocks(engine) => engine.load(load, changes),
+            Kind::Memory(engine) => engine.write(changes, Durability::Flushed),
+        })
+    }
+
+    pub(crate) fn finish_load(&self, load: &mut Load) -> Result<()> {
+        match &self.kind {
+            Kind::Rocks(engine) => self.guarded(Error::Write, || engine.finish_load(load)),
+            Kind::Memory(_) => Ok(()),
+        }
     }
 
     /// Whether writes are throttled, or could be soon because `family` is being flushed.

@@ -3,6 +3,9 @@
 
 mod blobs;
 mod compaction;
+mod load;
+
+pub(crate) use load::Load;
 
 use super::rocks_options::{
     Profile, RECYCLED_LOG_FILES, database_options, family_options, log_write_buffer_bytes,
@@ -42,6 +45,7 @@ pub(crate) struct RocksEngine {
     db: DB,
     families: Vec<Family>,
     path: PathBuf,
+    profile: Profile,
     cache: Cache,
     /// The first corruption that a read detected.
     corruption: OnceLock<String>,
@@ -59,7 +63,7 @@ impl RocksEngine {
         families: &[Family],
         cache: &Cache,
     ) -> Result<RocksEngine> {
-        let engine = RocksEngine::open_with(path, families, cache, || {
+        let engine = RocksEngine::open_with(path, profile, families, cache, || {
             let descriptors = descriptors(profile, families, cache);
             DB::open_cf_descriptors(&database_options(profile, cache), path, descriptors)
         })?;
@@ -80,7 +84,7 @@ impl RocksEngine {
         families: &[Family],
         cache: &Cache,
     ) -> Result<RocksEngine> {
-        RocksEngine::open_with(path, families, cache, || {
+        RocksEngine::open_with(path, &Profile::Log, families, cache, || {
             let descriptors = descriptors(&Profile::Log, families, cache);
             let options = database_options(&Profile::Log, cache);
             DB::open_cf_descriptors_read_only(&options, path, descriptors, false)
@@ -89,6 +93,7 @@ impl RocksEngine {
 
     fn open_with(
         path: &Path,
+        profile: &Profile,
         families: &[Family],
         cache: &Cache,
         open: impl FnOnce() -> std::result::Result<DB, rocksdb::Error>,
@@ -101,6 +106,7 @@ impl RocksEngine {
             db,
             families: families.to_vec(),
             path: path.to_path_buf(),
+            profile: profile.clone(),
             cache: cache.clone(),
             corruption: OnceLock::new(),
             flushed_sequence: AtomicU64::new(0),

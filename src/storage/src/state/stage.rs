@@ -3,7 +3,7 @@
 
 use super::sequence::{Content, Entry, SnapshotSequence};
 use super::{APPLIED_FAMILY, Applied, StateStore};
-use crate::engine::{Change, Changes, Durability, Engine};
+use crate::engine::{Change, Changes, Engine, Load};
 use crate::{Error, Family, Result};
 use bytes::Bytes;
 use std::borrow::Cow;
@@ -46,7 +46,8 @@ impl Drop for Claim {
 
 /// A snapshot that is being received. Dropping it deletes its data.
 pub struct SnapshotStage {
-    // Closed before the claim removes its files.
+    // Both are closed before the claim removes their files.
+    load: Load,
     engine: Engine,
     claim: Claim,
     sequence: SnapshotSequence,
@@ -61,6 +62,7 @@ impl SnapshotStage {
         let shared = &store.shared;
         let engine = shared.state_dir.open(claim.generation, &shared.families)?;
         Ok(SnapshotStage {
+            load: Load::default(),
             engine,
             claim,
             sequence: SnapshotSequence::default(),
@@ -80,7 +82,7 @@ impl SnapshotStage {
         self.bytes += bytes.len() as u64;
         match taken {
             Content::Head(names) => self.families = self.resolve_families(&names)?,
-            Content::Records(records) => self.write(records)?,
+            Content::Records(records) => self.write(&records)?,
             Content::End => {}
         }
         Ok(())
@@ -100,26 +102,27 @@ impl SnapshotStage {
         resolve_families.collect()
     }
 
-    fn write(&self, records: Vec<Entry>) -> Result<()> {
+    fn write(&mut self, records: &[Entry]) -> Result<()> {
         let mut changes: Changes<'_> = Vec::with_capacity(records.len());
         for (family_index, key, value) in records {
-            let Some(family) = self.families.get(usize::from(family_index)) else {
+            let Some(family) = self.families.get(usize::from(*family_index)) else {
                 return Err(Error::BadSnapshot(
                     "a record has an invalid column family index".to_owned(),
                 ));
             };
             changes.push(Change::Put {
                 family: *family,
-                key: Cow::Owned(key.into()),
-                value: Cow::Owned(value.into()),
+                key: Cow::Borrowed(&key[..]),
+                value: Cow::Borrowed(&value[..]),
             });
         }
-        self.engine.write(&changes, Durability::Flushed)
+        self.engine.load(&mut self.load, &changes)
     }
 
     /// Checks that the snapshot is complete and makes it durable. Blocks on disk I/O.
-    pub fn finish(self) -> Result<StagedSnapshot> {
+    pub fn finish(mut self) -> Result<StagedSnapshot> {
         let declared = self.sequence.finish()?;
+        self.engine.finish_load(&mut self.load)?;
         let (applied, conf_state) = super::position(&self.engine.latest())?;
         if applied != Some(declared) || !self.families.contains(&APPLIED_FAMILY) {
             return Err(Error::BadSnapshot(
