@@ -20,17 +20,22 @@ impl Overlay {
         self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
         let table = self.table_mut(family);
         // Every command rewrites the state machine's counters, so reuse the existing key allocation.
-        match table.get_mut(key) {
-            Some(slot) => *slot = value,
-            None => {
-                table.insert(key.into(), value);
-            }
+        if !is_past_end(table, key)
+            && let Some(slot) = table.get_mut(key)
+        {
+            *slot = value;
+        } else {
+            table.insert(key.into(), value);
         }
     }
 
     /// `None`: the batch did not write the key.
     pub(super) fn get(&self, family: Family, key: &[u8]) -> Option<&Option<Bytes>> {
-        self.table(family)?.get(key)
+        let table = self.table(family)?;
+        if is_past_end(table, key) {
+            return None;
+        }
+        table.get(key)
     }
 
     pub(super) fn table(&self, family: Family) -> Option<&Table<Option<Bytes>>> {
@@ -77,6 +82,14 @@ impl Overlay {
         };
         &mut self.families[at].1
     }
+}
+
+/// Whether `key` is above all keys of `table`. Large writes, such as the deletion of a range, go in ascending order,
+/// and a search for such a key compares it with every key in each node on its way.
+fn is_past_end(table: &Table<Option<Bytes>>, key: &[u8]) -> bool {
+    table
+        .last_key_value()
+        .is_none_or(|(last, _)| key > &last[..])
 }
 
 /// Cursor over the pending writes of one column family.
