@@ -33,6 +33,11 @@ pub trait Read {
     /// The value at `key`, or `None`.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>>;
 
+    /// The values at `keys`, in the same order. A [`View`](crate::View) shares the work for keys that are close.
+    fn get_many(&self, family: Family, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
+        keys.iter().map(|key| self.get(family, key)).collect()
+    }
+
     /// Whether `key` has a value. Exact, never a bloom-filter hint.
     fn exists(&self, family: Family, key: &[u8]) -> Result<bool> {
         Ok(self.get(family, key)?.is_some())

@@ -264,6 +264,13 @@ impl EngineView<'_> {
         }
     }
 
+    pub(crate) fn get_many(&self, family: Family, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
+        match self {
+            EngineView::Rocks(view) => view.get_many(family, keys),
+            EngineView::Memory(view) => Ok(keys.iter().map(|key| view.get(family, key)).collect()),
+        }
+    }
+
     pub(crate) fn exists(&self, family: Family, key: &[u8]) -> Result<bool> {
         match self {
             EngineView::Rocks(view) => view.exists(family, key),

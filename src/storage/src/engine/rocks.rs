@@ -378,6 +378,21 @@ impl<'a> RocksView<'a> {
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
+    pub(crate) fn get_many(&self, family: Family, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        let (db, handle) = (&self.engine.db, self.engine.family(family));
+        let is_sorted = false;
+        db.batched_multi_get_cf_opt(handle, keys.iter().copied(), is_sorted, &self.options)
+            .into_iter()
+            .map(|value| match value {
+                Ok(value) => Ok(value.map(|value| Bytes::copy_from_slice(&value))),
+                Err(error) => Err(self.engine.read_failed(error)),
+            })
+            .collect()
+    }
+
     pub(crate) fn exists(&self, family: Family, key: &[u8]) -> Result<bool> {
         let handle = self.engine.family(family);
         let value = self

@@ -80,6 +80,10 @@ impl Read for View {
         self.0.state.borrow_dependent().get(family, key)
     }
 
+    fn get_many(&self, family: Family, keys: &[&[u8]]) -> Result<Vec<Option<Bytes>>> {
+        self.0.state.borrow_dependent().get_many(family, keys)
+    }
+
     fn exists(&self, family: Family, key: &[u8]) -> Result<bool> {
         self.0.state.borrow_dependent().exists(family, key)
     }

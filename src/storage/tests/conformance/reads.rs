@@ -60,6 +60,31 @@ fn values_are_exact() {
     on_both(check_values);
 }
 
+fn check_many(node: &mut Node) -> Result<()> {
+    let (_directory, mut stores) = node.open()?;
+    fill(&mut stores)?;
+    stores.state.flush()?;
+    commit(&mut stores, |batch| {
+        batch.delete(KEYS, b"c");
+        batch.put(KEYS, b"a", b"");
+    })?;
+    let view = stores.state.view();
+    commit(&mut stores, |batch| batch.put(KEYS, b"e", b"too late"))?;
+    // The keys are out of order, repeated, and more than RocksDB reads at once.
+    let keys = ["e", "c", "b", "missing", "a", "bb"]
+        .map(str::as_bytes)
+        .repeat(10);
+    let each: Result<Vec<_>> = keys.iter().map(|key| view.get(KEYS, key)).collect();
+    assert_eq!(view.get_many(KEYS, &keys)?, each?);
+    assert!(view.get_many(KEYS, &[])?.is_empty());
+    Ok(())
+}
+
+#[test]
+fn many_values_equal_those_read_one_by_one() {
+    on_both(check_many);
+}
+
 fn check_ranges(node: &mut Node) -> Result<()> {
     let (_directory, mut stores) = node.open()?;
     fill(&mut stores)?;
