@@ -254,7 +254,9 @@ mod slow {
         let agent = ureq::agent();
         for number in 0..250 {
             let url = format!("http://{}:8971/v1/kv/page%2F{number:03}", sandbox.address);
-            agent.put(&url).send("v").expect("the key is written");
+            // Together the values exceed a page.
+            let value = "v".repeat(20_000);
+            agent.put(&url).send(value).expect("the key is written");
         }
         let json = run(&mut sandbox.ctl().with_args(&[
             "kv",

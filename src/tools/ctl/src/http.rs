@@ -2,6 +2,7 @@
 
 mod failover;
 pub mod guess;
+pub mod pages;
 pub mod response;
 mod transport;
 

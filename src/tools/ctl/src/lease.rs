@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use clap::Subcommand;
-use rest_types::leases::{GrantedLease, LeaseLine, LeasePage, LeaseView, NewLease};
+use rest_types::leases::{GrantedLease, LeaseLine, LeaseView, NewLease};
 
 use super::Error;
 use super::http::Client;
 use super::output::{Output, notify};
 use crate::http::NO_BODY;
+use crate::http::pages::List;
 use crate::http::response::Response;
 use crate::tables::{Column, cell, facts, listed};
 
@@ -109,17 +110,20 @@ pub fn run(client: &Client, output: &Output, command: &LeaseCommand) -> Result<(
             let limit = output.limit(limit.map(usize::from));
             let page = if limit == 0 { PAGE_MAX } else { limit };
             let path = format!("/v1/leases?limit={page}");
-            let leases = client.pages::<LeasePage>(&path, "leases", limit)?;
             let columns: &[Column<LeaseLine>] = &[
                 ("ID", |lease| cell(&lease.id)),
                 ("SECONDS", |lease| cell(&lease.ttl)),
                 ("KEYS", |lease| cell(&lease.keys)),
             ];
-            output.print(&leases, |leases| listed(&leases.leases, columns))?;
-            if leases.next.is_some() {
+            let list = List {
+                limit,
+                ..List::new(&path, "leases", columns)
+            };
+            let fields = client.print_list(output, &list)?;
+            if !fields["next"].is_null() {
                 notify(&format!(
                     "only the first {limit} of {}; --limit 0 lists all",
-                    leases.count
+                    fields["count"]
                 ));
             }
         }

@@ -2,6 +2,9 @@
 //!
 //! Everything except [`Output::bytes`] escapes terminal control characters.
 
+pub mod listing;
+mod spool;
+
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use comfy_table::{ContentArrangement, Table, presets};
-use console::Term;
+use console::{Term, measure_text_width};
 use protocol::placement::v1::Item;
 use protocol::placement::v1::item::Deadline;
 use serde::Serialize;
@@ -196,9 +199,12 @@ fn fitted(
     rows: impl IntoIterator<Item = Vec<String>>,
     width: Option<u16>,
 ) -> String {
+    let Some(width) = width else {
+        return unwrapped(header, rows.into_iter().collect());
+    };
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
-    if !NO_HEADERS.load(Ordering::Relaxed) {
+    if has_headers() {
         table.set_header(header.iter().map(|title| printable(title)));
     }
     for row in rows {
@@ -207,12 +213,49 @@ fn fitted(
     for column in table.column_iter_mut() {
         column.set_padding((0, GAP));
     }
-    if let Some(width) = width {
-        table.set_content_arrangement(ContentArrangement::Dynamic);
-        // The gap after the last column is trimmed.
-        table.set_width(width.saturating_add(GAP));
-    }
+    table.set_content_arrangement(ContentArrangement::Dynamic);
+    // The gap after the last column is trimmed.
+    table.set_width(width.saturating_add(GAP));
     table.trim_fmt()
+}
+
+/// Formats a table with one line for each row. `comfy_table` would hold several copies of each cell for that.
+fn unwrapped(header: &[&str], mut rows: Vec<Vec<String>>) -> String {
+    if has_headers() {
+        rows.insert(0, header.iter().map(|title| (*title).to_owned()).collect());
+    }
+    let mut widths: Vec<usize> = Vec::new();
+    for row in &mut rows {
+        widths.resize(widths.len().max(row.len()), 1);
+        for (cell, width) in row.iter_mut().zip(&mut widths) {
+            *cell = printable(cell);
+            *width = measure_text_width(cell).max(*width);
+        }
+    }
+    let lines = rows.into_iter().map(|row| {
+        let mut line = String::new();
+        align(
+            row.iter().map(String::as_str).zip(widths.iter().copied()),
+            &mut line,
+        );
+        line
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Replaces `line` with the cells, each padded to the width of its column.
+fn align<'a>(cells: impl Iterator<Item = (&'a str, usize)>, line: &mut String) {
+    line.clear();
+    for (cell, width) in cells {
+        line.push_str(cell);
+        let padding = width.saturating_sub(measure_text_width(cell)) + usize::from(GAP);
+        line.extend(std::iter::repeat_n(' ', padding));
+    }
+    line.truncate(line.trim_end().len());
+}
+
+fn has_headers() -> bool {
+    !NO_HEADERS.load(Ordering::Relaxed)
 }
 
 /// The JSON form of a key and value: always base64, and also text if valid UTF-8.
@@ -277,8 +320,16 @@ pub fn needs_escape(character: char) -> bool {
         )
 }
 
+/// Whether the text is printable ASCII, which is the usual case and quick to check.
+fn is_plain(text: &str) -> bool {
+    text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+}
+
 /// Text on one line that is safe for a terminal. Idempotent: backslashes are left alone.
 pub fn printable(text: &str) -> String {
+    if is_plain(text) {
+        return text.to_owned();
+    }
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
         if needs_escape(character) {
@@ -298,6 +349,9 @@ pub fn printable_lines(text: &str) -> String {
 
 /// Equivalent JSON that is safe for a terminal. JSON itself only requires escapes below U+0020.
 pub fn printable_json(json: &str) -> String {
+    if json.is_ascii() && !json.contains('\u{7f}') {
+        return json.to_owned();
+    }
     let mut shown = String::with_capacity(json.len());
     for character in json.chars() {
         if character < ' ' || !needs_escape(character) {
@@ -323,6 +377,12 @@ pub fn notify(text: &str) {
 
 /// Escapes bytes onto one line. Printable text other than the backslash is kept.
 pub fn escaped(bytes: &[u8]) -> String {
+    if let Ok(text) = std::str::from_utf8(bytes)
+        && is_plain(text)
+        && !text.contains('\\')
+    {
+        return text.to_owned();
+    }
     let mut shown = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         shown.push_str(&printable(&chunk.valid().replace('\\', "\\\\")));

@@ -3,25 +3,31 @@
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::output::listing::is_set;
 use crate::output::{escaped, table};
 
 /// A title, and the cell of an item.
 pub type Column<T> = (&'static str, fn(&T) -> String);
 
+pub fn titles<T>(columns: &[Column<T>]) -> Vec<&'static str> {
+    columns.iter().map(|(title, _)| *title).collect()
+}
+
 /// Formats items as a table.
 pub fn listed<T>(items: &[T], columns: &[Column<T>]) -> String {
-    let titles: Vec<&str> = columns.iter().map(|(title, _)| *title).collect();
     let mut rows = items
         .iter()
         .map(|item| columns.iter().map(|(_, cell)| cell(item)).collect());
-    table(&titles, &mut rows as &mut dyn Iterator<Item = Vec<String>>)
+    table(
+        &titles(columns),
+        &mut rows as &mut dyn Iterator<Item = Vec<String>>,
+    )
 }
 
 /// Like [`listed`], followed by those of the `optional` columns that are set in some item. Scripts that read the table
 /// see no new column until its feature is used.
 pub fn listed_with<T>(items: &[T], columns: &[Column<T>], optional: &[Column<T>]) -> String {
-    let is_used =
-        |(_, cell): &&Column<T>| items.iter().any(|item| !matches!(&*cell(item), "-" | "no"));
+    let is_used = |(_, cell): &&Column<T>| items.iter().any(|item| is_set(&cell(item)));
     let shown = columns.iter().chain(optional.iter().filter(is_used));
     listed(items, &shown.copied().collect::<Vec<_>>())
 }

@@ -21,10 +21,10 @@ pub fn check(client: &Client) -> Vec<Finding> {
     let of_cluster = |name: &String| -> Result<Vec<Finding>, Error> {
         let path = cluster_path(name);
         let health = client.get(&format!("{path}/health"))?;
-        let all = client.pages::<Entries<_>>(&format!("{path}/services"), "services", 0)?;
+        let all = client.pages::<Entries<_>>(&format!("{path}/services"), "services")?;
         let mut findings = placement(name, &health);
         findings.extend(services(name, &all.entries));
-        let all = client.pages::<ConsumerGroups>(&format!("{path}/consumers"), "consumers", 0)?;
+        let all = client.pages::<ConsumerGroups>(&format!("{path}/consumers"), "consumers")?;
         findings.extend(consumers(name, &all.consumers));
         Ok(findings)
     };

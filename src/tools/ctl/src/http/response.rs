@@ -6,7 +6,6 @@ use serde::de::{self, DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
 
-use super::Client;
 use crate::Error;
 
 /// A `T` that serializes as the JSON that it came from, including the fields that this version does not know.
@@ -14,12 +13,6 @@ use crate::Error;
 pub struct Response<T = IgnoredAny> {
     typed: T,
     json: Value,
-}
-
-/// What all pages of lists have in common.
-#[derive(Deserialize)]
-struct Page {
-    next: Option<String>,
 }
 
 /// The error names the field that is wrong.
@@ -78,33 +71,6 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Response<T> {
         let json = Value::deserialize(deserializer)?;
         let typed = decode(&json).map_err(de::Error::custom)?;
         Ok(Response { typed, json })
-    }
-}
-
-impl Client {
-    /// Fetches pages until the field `list` has at least `limit` entries; 0 fetches all.
-    pub fn pages<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        list: &str,
-        limit: usize,
-    ) -> Result<Response<T>, Error> {
-        Response::new(self.joined_pages(path, list, limit)?)
-    }
-
-    fn joined_pages(&self, path: &str, list: &str, limit: usize) -> Result<Value, Error> {
-        let mut page: Response<Page> = self.get(path)?;
-        let mut entries: Vec<Value> = page.part(list)?;
-        // The other fields, such as the revision, are those of the first page.
-        let first = <Response>::new(page.with(list, None))?;
-        while let Some(next) = &page.next
-            && (limit == 0 || entries.len() < limit)
-        {
-            page = self.get(next)?;
-            entries.append(&mut page.part(list)?);
-        }
-        let first = <Response>::new(first.with("next", Some(page.typed.next.into())))?;
-        Ok(first.with(list, Some(entries.into())))
     }
 }
 

@@ -38,6 +38,11 @@ pub struct Columns {
 }
 
 impl Columns {
+    pub const ALL: Columns = Columns {
+        has_labels: true,
+        has_deadline: true,
+    };
+
     pub fn of(items: &[Item]) -> Columns {
         Columns {
             has_labels: items.iter().any(|item| !item.labels.is_empty()),

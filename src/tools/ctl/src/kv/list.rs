@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 
+use bytes::Bytes;
 use placement_model::counted;
 use protocol::placement::v1::{
     Consistency, Item, ListPrefixRequest, ListPrefixResponse, SearchRequest,
@@ -11,98 +12,114 @@ use serde::Serialize;
 use super::arguments::List;
 use super::attributes::Columns;
 use crate::Error;
-use crate::flags::bytes;
-use crate::output::{ItemView, Output, escaped, shortened, table};
+use crate::flags::{Format, bytes};
+use crate::output::listing::{Elements, Rows};
+use crate::output::{ItemView, Output, escaped, shortened};
 use crate::session::{Effect, Session};
 
-/// Page size with values: 100 of the largest values fit the maximum response.
-const PAGE_KEYS_MAX: u32 = 100;
+/// The center's largest page. It also ends a page of large values early.
+const PAGE_KEYS_MAX: u32 = 10_000;
 
-/// Page size with `--keys-only`.
-const PAGE_BARE_KEYS_MAX: u32 = 1000;
-
+/// The JSON result, without its items.
 #[derive(Serialize)]
 struct Listed {
     revision: i64,
     more: bool,
-    items: Vec<ItemView>,
+    items: [(); 0],
 }
 
-/// Keys read so far, all of one revision.
+/// How far a list has been read.
 struct Found {
     revision: i64,
     more: bool,
-    items: Vec<Item>,
+    count: usize,
+    last_key: Bytes,
 }
 
 impl Found {
-    fn add(&mut self, page: ListPrefixResponse) {
+    fn new(revision: i64) -> Found {
+        Found {
+            revision,
+            more: true,
+            count: 0,
+            last_key: Bytes::new(),
+        }
+    }
+
+    fn add(&mut self, page: &ListPrefixResponse) {
         if self.revision == 0 {
             self.revision = page.revision;
         }
         // Stop at an empty page even if `more` is set, or the same page would be requested forever.
         self.more = page.more && !page.items.is_empty();
-        self.items.extend(page.items);
+        self.count += page.items.len();
+        if let Some(last) = page.items.last() {
+            self.last_key = last.key.clone();
+        }
     }
 }
 
 /// Lists keys.
 pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), Error> {
-    let found = read(&session, list, output.limit(list.limit)).await?;
-    let listed = Listed {
-        revision: found.revision,
-        more: found.more,
-        items: found
-            .items
-            .iter()
-            .map(|item| ItemView::new(item, !list.keys_only))
-            .collect(),
-    };
-    output.print(&listed, |_| {
-        if list.keys_only {
-            keys_table(&found.items)
+    let limit = output.limit(list.limit);
+    let found = if output.format() == Some(Format::Json) {
+        let mut elements = Elements::default();
+        let view = |item: &Item| ItemView::new(item, !list.keys_only);
+        let mut add = |items: &[Item]| elements.extend(&Vec::from_iter(items.iter().map(view)));
+        let found = read(&session, list, limit, &mut add).await?;
+        let listed = Listed {
+            revision: found.revision,
+            more: found.more,
+            items: [],
+        };
+        elements.print(&listed, "items")?;
+        found
+    } else {
+        let mut rows = if list.keys_only {
+            Rows::new(&["KEY"], &[])
         } else {
-            items_table(&found.items)
-        }
-    })?;
+            let titles = ["KEY", "VALUE", "VERSION", "MODIFIED"];
+            Rows::new(&titles, &Columns::ALL.header(&[]))
+        };
+        let mut add = |items: &[Item]| -> io::Result<()> {
+            for item in items {
+                rows.push(row(item, list.keys_only));
+            }
+            Ok(())
+        };
+        let found = read(&session, list, limit, &mut add).await?;
+        rows.print(output, None)?;
+        found
+    };
     if found.more {
         // Only a hint, so a write error is ignored.
         let _ = writeln!(
             io::stderr(),
             "only the first {}; --limit 0 lists all",
-            counted(found.items.len(), "key")
+            counted(found.count, "key")
         );
     }
     Ok(())
 }
 
-/// Reads all pages: at the revision of the first, for a consistent listing, unless they are found by a label.
-async fn read(session: &Session, list: &List, limit: usize) -> Result<Found, Error> {
-    let mut found = Found {
-        revision: list.revision,
-        more: true,
-        items: Vec::new(),
-    };
-    let page_max = if list.keys_only {
-        PAGE_BARE_KEYS_MAX
-    } else {
-        PAGE_KEYS_MAX
-    };
-    while found.more && (limit == 0 || found.items.len() < limit) {
+/// Passes all pages to `add`: at the revision of the first, for a consistent listing, unless they are found by a label.
+async fn read(
+    session: &Session,
+    list: &List,
+    limit: usize,
+    add: &mut (dyn FnMut(&[Item]) -> io::Result<()> + Send),
+) -> Result<Found, Error> {
+    let mut found = Found::new(list.revision);
+    while found.more && (limit == 0 || found.count < limit) {
         let wanted = match limit {
-            0 => page_max,
-            limit => {
-                u32::try_from(limit - found.items.len()).map_or(page_max, |rest| rest.min(page_max))
-            }
+            0 => PAGE_KEYS_MAX,
+            limit => u32::try_from(limit - found.count)
+                .map_or(PAGE_KEYS_MAX, |rest| rest.min(PAGE_KEYS_MAX)),
         };
         let request = ListPrefixRequest {
             prefix: bytes(&list.prefix),
             limit: wanted,
-            after_key: found
-                .items
-                .last()
-                .map(|item| item.key.clone())
-                .unwrap_or_default(),
+            after_key: found.last_key.clone(),
             consistency: Consistency::Linearizable.into(),
             revision: found.revision,
             keys_only: list.keys_only,
@@ -123,30 +140,23 @@ async fn read(session: &Session, list: &List, limit: usize) -> Result<Found, Err
             session.kv().search(session.request(search)).await
         };
         let page = session.call(Effect::Read, send).await?;
-        found.add(page);
+        found.add(&page);
+        add(&page.items)?;
     }
     Ok(found)
 }
 
-fn keys_table(items: &[Item]) -> String {
-    table(&["KEY"], items.iter().map(|item| vec![escaped(&item.key)]))
-}
-
-fn items_table(items: &[Item]) -> String {
-    let columns = Columns::of(items);
-    let row = |item: &Item| {
-        let first = vec![
-            escaped(&item.key),
-            shortened(&item.value),
-            item.version.to_string(),
-            item.mod_revision.to_string(),
-        ];
-        columns.row(first, item)
-    };
-    table(
-        &columns.header(&["KEY", "VALUE", "VERSION", "MODIFIED"]),
-        items.iter().map(row),
-    )
+fn row(item: &Item, keys_only: bool) -> Vec<String> {
+    if keys_only {
+        return vec![escaped(&item.key)];
+    }
+    let first = vec![
+        escaped(&item.key),
+        shortened(&item.value),
+        item.version.to_string(),
+        item.mod_revision.to_string(),
+    ];
+    Columns::ALL.row(first, item)
 }
 
 #[cfg(test)]
@@ -166,16 +176,13 @@ mod tests {
                 .collect(),
             more,
         };
-        let mut found = Found {
-            revision: 0,
-            more: true,
-            items: Vec::new(),
-        };
-        found.add(page(7, &["a"], true));
+        let mut found = Found::new(0);
+        found.add(&page(7, &["a"], true));
         assert!(found.more);
-        found.add(page(9, &["b"], true));
-        assert_eq!((found.revision, found.items.len()), (7, 2));
-        found.add(page(9, &[], true));
+        found.add(&page(9, &["b"], true));
+        assert_eq!((found.revision, found.count), (7, 2));
+        assert_eq!(found.last_key, "b");
+        found.add(&page(9, &[], true));
         assert!(!found.more, "nothing would ever come");
     }
 }

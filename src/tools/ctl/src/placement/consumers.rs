@@ -65,7 +65,7 @@ impl ConsumerCommand {
                 let query = group
                     .as_ref()
                     .map_or(String::new(), |group| format!("?group={}", segment(group)));
-                let all = api.pages(&format!("/consumers{query}"), "consumers", 0)?;
+                let all = api.pages(&format!("/consumers{query}"), "consumers")?;
                 Ok(api.output.print(&all, |all| tables::overview(all))?)
             }
             ConsumerCommand::Show(name) => match name.scope() {
@@ -121,11 +121,8 @@ fn in_all_topics(
     topics: AllTopics<'_>,
 ) -> Result<Response<ConsumerGroups>, Error> {
     let name = topics.name;
-    let all: Response<ConsumerGroups> = api.pages(
-        &format!("/consumers?name={}", segment(name)),
-        "consumers",
-        0,
-    )?;
+    let all: Response<ConsumerGroups> =
+        api.pages(&format!("/consumers?name={}", segment(name)), "consumers")?;
     if all.consumers.is_empty() {
         return Err(Error::Missing(format!(
             "no topic has a consumer group {name}; `placement-ctl consumer list` shows those that exist"

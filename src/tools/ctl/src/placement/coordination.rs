@@ -4,19 +4,18 @@ mod answers;
 pub mod arguments;
 
 use placement_model::unlogged::intents::IntentKind;
-use rest_types::Entries;
 use rest_types::claims::{ClaimView, Released};
 use rest_types::fleet::{BroadcastView, Message, RestartView, Start, Started, Stop};
 use rest_types::services::{CheckBody, InstanceView, Nothing, ServiceView, Setting};
-use serde::de::DeserializeOwned;
 
 use super::super::Error;
 use super::super::http::Client;
 use super::super::output::Output;
 use super::ClusterApi;
 use crate::api_paths::segment;
+use crate::http::pages::List;
 use crate::http::response::Response;
-use crate::tables::{Column, cell, listed};
+use crate::tables::{Column, cell};
 use arguments::*;
 
 /// Runs a coordination command.
@@ -34,18 +33,6 @@ pub async fn run(
         CoordinationCommand::Broadcast(broadcast) => broadcasts(client, output, broadcast).await,
         CoordinationCommand::Restart(restart) => restarts(client, output, restart).await,
     }
-}
-
-fn print_entries<T: DeserializeOwned>(
-    cluster_api: &ClusterApi<'_>,
-    path: &str,
-    list: &str,
-    columns: &[Column<T>],
-) -> Result<(), Error> {
-    let all = cluster_api.pages::<Entries<T>>(path, list, 0)?;
-    Ok(cluster_api
-        .output
-        .print(&all, |all| listed(&all.entries, columns))?)
 }
 
 fn claims(
@@ -71,7 +58,7 @@ fn claims(
                 }),
                 ("TOKEN", |claim| cell(&claim.token)),
             ];
-            print_entries(&cluster_api, &path, list, columns)
+            cluster_api.print_list(List::new(&path, list, columns))
         }
         ClaimCommand::Show { name } => {
             cluster_api.show::<ClaimView>(&format!("/{list}/{}", segment(name)))
@@ -102,7 +89,7 @@ fn services(client: &Client, output: &Output, Service { command }: &Service) -> 
                     cell(&service.check.as_ref().map(|check| &check.probe))
                 }),
             ];
-            print_entries(&cluster_api, "/services", "services", columns)
+            cluster_api.print_list(List::new("/services", "services", columns))
         }
         ServiceCommand::Show { service } => {
             cluster_api.show::<ServiceView>(&format!("/services/{}", segment(service)))
@@ -117,7 +104,7 @@ fn services(client: &Client, output: &Output, Service { command }: &Service) -> 
                 ("SEEN", |instance| cell(&instance.seen)),
                 ("OWNER", |instance| cell(&instance.owner)),
             ];
-            print_entries(&cluster_api, &path, "instances", columns)
+            cluster_api.print_list(List::new(&path, "instances", columns))
         }
         ServiceCommand::Check(options) => {
             let path = format!(
@@ -164,7 +151,7 @@ async fn broadcasts(
                 ("PENDING", |broadcast| cell(&broadcast.pending)),
                 ("FAILED", |broadcast| cell(&broadcast.failed)),
             ];
-            print_entries(&cluster_api, "/broadcasts", "broadcasts", columns)
+            cluster_api.print_list(List::new("/broadcasts", "broadcasts", columns))
         }
         BroadcastCommand::Show { broadcast } => {
             cluster_api.show::<BroadcastView>(&format!("/broadcasts/{broadcast}"))
@@ -215,7 +202,7 @@ async fn restarts(
                     cell(&reasons.into_iter().flatten().next())
                 }),
             ];
-            print_entries(&cluster_api, "/restarts", "restarts", columns)
+            cluster_api.print_list(List::new("/restarts", "restarts", columns))
         }
         RestartCommand::Show { restart } => cluster_api.print(
             &format!("/restarts/{restart}"),

@@ -6,7 +6,7 @@ use placement_model::unlogged::intents::IntentKind;
 use placement_model::unlogged::requests::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX, Creation, Update};
 use placement_model::{SHARDS_MAX, counted};
 use rest_types::groups::{GroupNames, GroupResults, NewGroups};
-use rest_types::groups::{GroupView, Groups, ShardSum};
+use rest_types::groups::{GroupView, ShardSum};
 use serde_json::json;
 
 use super::super::Error;
@@ -15,8 +15,9 @@ use super::super::output::Output;
 use super::arguments::{Group, GroupCommand};
 use super::{ClusterApi, typos};
 use crate::api_paths::segment;
+use crate::http::pages::List;
 use crate::http::response::Response;
-use crate::tables::{cell, facts, listed_with};
+use crate::tables::{Column, cell, facts, listed_with};
 
 /// Runs a `group` subcommand.
 pub async fn run(client: &Client, output: &Output, Group { command }: &Group) -> Result<(), Error> {
@@ -141,8 +142,32 @@ pub async fn run(client: &Client, output: &Output, Group { command }: &Group) ->
 }
 
 fn list(api: &ClusterApi<'_>) -> Result<(), Error> {
-    let all = api.pages::<Groups>("/groups?size=true", "groups", 0)?;
-    Ok(api.output.print(&all, |all| groups_table(&all.groups))?)
+    let columns: &[Column<GroupView>] = &[
+        ("GROUP", |group| cell(&group.name)),
+        ("SHARDS", |group| cell(&group.all_shards())),
+        ("REPLICAS", |group| cell(&group.policy.replicas)),
+        ("MIN ISR", |group| cell(&group.policy.min_isr)),
+        ("SPREAD", |group| cell(&group.policy.spread)),
+        ("STRICTNESS", |group| cell(&group.policy.strictness)),
+        ("PRIORITY", |group| cell(&group.policy.priority)),
+        ("WRITABLE", |group| {
+            cell(&group.health.map(|health| health.writable))
+        }),
+    ];
+    let optional: &[Column<GroupView>] = &[
+        ("MODE", |group| {
+            cell(&(!is_default(&group.mode)).then_some(&group.mode))
+        }),
+        ("OPEN", |group| {
+            cell(&group.elastic.as_ref().map(|shards| shards.open.len()))
+        }),
+        ("RULES", |group| cell(&group.rules)),
+        ("SIZE OF ONE REPLICA", |group| cell(&size(group))),
+    ];
+    api.print_list(List {
+        optional,
+        ..List::new("/groups?size=true", "groups", columns)
+    })
 }
 
 fn show(api: &ClusterApi<'_>, name: &str) -> Result<(), Error> {
@@ -251,34 +276,6 @@ fn in_batches(
             counted(all.results.len(), "group")
         ))),
     }
-}
-
-fn groups_table(groups: &[GroupView]) -> String {
-    listed_with(
-        groups,
-        &[
-            ("GROUP", |group| cell(&group.name)),
-            ("SHARDS", |group| cell(&group.all_shards())),
-            ("REPLICAS", |group| cell(&group.policy.replicas)),
-            ("MIN ISR", |group| cell(&group.policy.min_isr)),
-            ("SPREAD", |group| cell(&group.policy.spread)),
-            ("STRICTNESS", |group| cell(&group.policy.strictness)),
-            ("PRIORITY", |group| cell(&group.policy.priority)),
-            ("WRITABLE", |group| {
-                cell(&group.health.map(|health| health.writable))
-            }),
-        ],
-        &[
-            ("MODE", |group| {
-                cell(&(!is_default(&group.mode)).then_some(&group.mode))
-            }),
-            ("OPEN", |group| {
-                cell(&group.elastic.as_ref().map(|shards| shards.open.len()))
-            }),
-            ("RULES", |group| cell(&group.rules)),
-            ("SIZE OF ONE REPLICA", |group| cell(&size(group))),
-        ],
-    )
 }
 
 /// The size of one replica of each shard, or a lower bound of it. `None` if it is unknown.

@@ -35,6 +35,7 @@ use super::http::Client;
 use super::local;
 use super::output::Output;
 use crate::api_paths::cluster_path;
+use crate::http::pages::List;
 use crate::http::response::Response;
 use crate::tables::{cell, facts, listed};
 use arguments::{ClusterCommand, PlacementCommand};
@@ -95,14 +96,18 @@ impl<'a> ClusterApi<'a> {
         self.client.post(&format!("{}{rest}", self.path), body)
     }
 
-    fn pages<T: DeserializeOwned>(
-        &self,
-        rest: &str,
-        list: &str,
-        limit: usize,
-    ) -> Result<Response<T>, Error> {
-        self.client
-            .pages(&format!("{}{rest}", self.path), list, limit)
+    fn pages<T: DeserializeOwned>(&self, rest: &str, field: &str) -> Result<Response<T>, Error> {
+        self.client.pages(&format!("{}{rest}", self.path), field)
+    }
+
+    /// Prints a list whose path is relative to the cluster's.
+    fn print_list<T: DeserializeOwned>(&self, list: List<'_, T>) -> Result<(), Error> {
+        let path = format!("{}{}", self.path, list.path);
+        let list = List {
+            path: &path,
+            ..list
+        };
+        self.client.print_list(self.output, &list).map(drop)
     }
 
     /// Prints a resource.

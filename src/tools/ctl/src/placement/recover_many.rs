@@ -24,7 +24,7 @@ pub fn run(cluster_api: &ClusterApi<'_>, options: &Recover) -> Result<(), Error>
         .map(|it| &it.group)
         .or(options.group.as_ref());
     let query = group.map_or_else(String::new, |name| format!("?group={}", segment(name)));
-    let mut preview = cluster_api.pages::<Previews>(&format!("/recovery{query}"), "shards", 0)?;
+    let mut preview = cluster_api.pages::<Previews>(&format!("/recovery{query}"), "shards")?;
     if let Some(one) = &options.shard {
         let mut shards: Vec<Response<Preview>> = preview.part("shards")?;
         shards.retain(|found| found.shard == format!("{}/{}", one.group, one.number));

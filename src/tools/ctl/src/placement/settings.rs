@@ -232,7 +232,7 @@ fn warn_of_few_domains(
         .map(|broker| by_name(broker.labels).remove(domain))
         .filter(|label| label.is_none() || seen.insert(label.clone()))
         .count();
-    for GroupView { name, policy, .. } in &api.pages::<Groups>("/groups", "groups", 0)?.groups {
+    for GroupView { name, policy, .. } in &api.pages::<Groups>("/groups", "groups")?.groups {
         let name = cell(name);
         if policy.strictness == Strictness::Strict
             && policy.spread == spread

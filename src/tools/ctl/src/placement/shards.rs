@@ -4,7 +4,7 @@ use clap::ValueEnum;
 use placement_model::entity::BrokerId;
 use placement_model::unlogged::intents::IntentKind;
 use rest_types::moves::{MoveRequest, StartedMove};
-use rest_types::shards::{ExplanationView, ShardView, Shards, Transfer};
+use rest_types::shards::{ExplanationView, ShardView, Transfer};
 
 use super::super::Error;
 use super::super::http::Client;
@@ -13,8 +13,9 @@ use super::arguments::{Shard, ShardCommand, ShardList};
 use super::names::{ShardName, path};
 use super::{ClusterApi, recover};
 use crate::api_paths::segment;
+use crate::http::pages::List;
 use crate::http::response::Response;
-use crate::tables::{Column, cell, listed, listed_with};
+use crate::tables::{Column, cell, listed};
 
 /// Maximum shards per page.
 const PAGE_MAX: usize = 10_000;
@@ -94,43 +95,38 @@ fn list(cluster_api: &ClusterApi<'_>, options: &ShardList) -> Result<(), Error> 
         let only = only.get_name().replace('-', "_");
         query.push_str(&format!("&only={only}"));
     }
-    let shards = cluster_api.pages::<Shards>(&query, "shards", limit)?;
-    cluster_api.output.print(&shards, |shards| {
-        let columns: &[Column<ShardView>] = &[
-            ("SHARD", |shard| cell(&shard.shard)),
-            ("LEADER", |shard| cell(&shard.leader)),
-            ("REPLICAS", |shard| cell(&shard.replicas)),
-            ("IN SYNC", |shard| cell(&shard.isr)),
-            ("EPOCH", |shard| cell(&shard.leader_epoch)),
-        ];
-        let more = shards.next.is_some();
-        let more = if more {
-            "\nthere are more: --limit 0 lists all"
-        } else {
-            ""
-        };
-        let reported: &[Column<ShardView>] = &[
-            ("KEYS", |shard| {
-                cell(
-                    &shard
-                        .lineage
-                        .as_ref()
-                        .and_then(|lineage| super::elastic::share(&lineage.range)),
-                )
-            }),
-            ("PHASE", |shard| {
-                cell(&shard.lineage.as_ref().map(|lineage| &lineage.phase))
-            }),
-            ("PARENTS", |shard| {
-                cell(&shard.lineage.as_ref().map(|lineage| &lineage.parents))
-            }),
-            ("STATE", |shard| cell(&shard.state)),
-            ("RESTARTS", |shard| cell(&shard.restarts)),
-            ("DETAIL", |shard| cell(&shard.detail)),
-        ];
-        format!("{}{more}", listed_with(&shards.shards, columns, reported))
-    })?;
-    Ok(())
+    let columns: &[Column<ShardView>] = &[
+        ("SHARD", |shard| cell(&shard.shard)),
+        ("LEADER", |shard| cell(&shard.leader)),
+        ("REPLICAS", |shard| cell(&shard.replicas)),
+        ("IN SYNC", |shard| cell(&shard.isr)),
+        ("EPOCH", |shard| cell(&shard.leader_epoch)),
+    ];
+    let optional: &[Column<ShardView>] = &[
+        ("KEYS", |shard| {
+            cell(
+                &shard
+                    .lineage
+                    .as_ref()
+                    .and_then(|lineage| super::elastic::share(&lineage.range)),
+            )
+        }),
+        ("PHASE", |shard| {
+            cell(&shard.lineage.as_ref().map(|lineage| &lineage.phase))
+        }),
+        ("PARENTS", |shard| {
+            cell(&shard.lineage.as_ref().map(|lineage| &lineage.parents))
+        }),
+        ("STATE", |shard| cell(&shard.state)),
+        ("RESTARTS", |shard| cell(&shard.restarts)),
+        ("DETAIL", |shard| cell(&shard.detail)),
+    ];
+    cluster_api.print_list(List {
+        limit,
+        optional,
+        if_more: Some("there are more: --limit 0 lists all"),
+        ..List::new(&query, "shards", columns)
+    })
 }
 
 fn explanation(explained: &ExplanationView) -> String {
