@@ -84,6 +84,22 @@ impl Error {
         }
     }
 
+    /// The result of one item in a request for many, from the status that the response gives it.
+    pub(crate) fn check_item(code: i32, message: String, is_unknown: bool) -> Result<(), Error> {
+        match Code::from(code) {
+            Code::Ok => Ok(()),
+            _ if is_unknown => Err(Error::OutcomeUnknown {
+                message,
+                leader: None,
+            }),
+            Code::Unavailable | Code::DeadlineExceeded => Err(Error::Unavailable {
+                message,
+                leader: None,
+            }),
+            code => Err(Error::Refused { code, message }),
+        }
+    }
+
     pub(crate) fn missing_field(what: &str) -> Error {
         Error::Refused {
             code: Code::Internal,

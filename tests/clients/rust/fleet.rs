@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use placement_client::Client;
 use placement_client::broker::Broker;
-use placement_client::cluster::{IsrMember, Layout, NodeState, Policy, Shard};
+use placement_client::cluster::{IsrMember, IsrProposal, Layout, NodeState, Policy, Shard};
 use placement_client::registry::restart::State;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -64,16 +64,18 @@ async fn run(client: &Client, node: u32, clean: u64) -> Result<Broker> {
             }
             let layout = view.layout().clone();
             broker.acted_on(layout.revision, layout.config_version());
-            for shard in layout.shards.values() {
-                let Some(isr) = proposed_isr(&layout, broker.member(), shard) else {
-                    continue;
-                };
-                let id = shard.id.context("a shard has an id")?;
-                // A rejected report was stale; the next layout shows the current state.
-                let _ = broker
-                    .report_isr(id, shard.leader_epoch, shard.shard_epoch, isr)
-                    .await;
-            }
+            let proposals = Vec::from_iter(layout.shards.values().filter_map(|shard| {
+                Some(IsrProposal {
+                    shard: shard.id,
+                    leader_epoch: shard.leader_epoch,
+                    shard_epoch: shard.shard_epoch,
+                    isr: proposed_isr(&layout, broker.member(), shard)?,
+                    advance_epoch: false,
+                })
+            }));
+            // A rejected proposal was stale; the next layout shows the current state.
+            let results = broker.report_isrs(&proposals).await;
+            ensure!(results.len() == proposals.len(), "{results:?}");
         }
     }
     Ok(broker)

@@ -4,7 +4,7 @@ use super::Broker;
 use super::fence::metadata_value;
 use crate::Error;
 use crate::client::CallOptions;
-use crate::cluster::{IsrMember, ShardId, ShardLogEnd, placement};
+use crate::cluster::{IsrMember, IsrProposal, ShardId, ShardLogEnd, placement};
 use bytes::Bytes;
 use protocol::metadata::SESSION_METADATA;
 use protocol::placement::v1::kv_service_client::KvServiceClient;
@@ -17,6 +17,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 /// Maximum logs per request.
 const LOGS_PER_REQUEST_MAX: usize = 1_000;
+/// Maximum ISR proposals per request.
+const PROPOSALS_PER_REQUEST_MAX: usize = 1_000;
 
 /// What a leader tells [`Broker::report_offsets`] about one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,6 +53,11 @@ pub struct TimeLookup {
     pub time_ms: u64,
     /// The offset that was found, which the broker fills in.
     pub offset: Option<u64>,
+}
+
+fn new_shard_epoch(result: v1::IsrResult) -> Result<u64, Error> {
+    Error::check_item(result.code, result.message, result.outcome_unknown)?;
+    Ok(result.shard_epoch)
 }
 
 impl Broker {
@@ -136,8 +143,10 @@ impl Broker {
             shard_epoch,
             isr,
             advance_epoch: false,
+            proposals: Vec::new(),
         })
         .await
+        .map(|response| response.shard_epoch)
     }
 
     /// Like [`Broker::report_isr`]. It begins a new shard epoch even if the ISR stays as it is, so
@@ -159,8 +168,38 @@ impl Broker {
             shard_epoch,
             isr,
             advance_epoch: true,
+            proposals: Vec::new(),
         })
         .await
+        .map(|response| response.shard_epoch)
+    }
+
+    /// Like [`Broker::report_isr`] for many shards, with one call for each 1,000. Returns the result of each proposal,
+    /// in order. They succeed or fail independently.
+    ///
+    /// A member of version 0.8.0 applies none, and refuses with
+    /// [`Code::InvalidArgument`](crate::Code::InvalidArgument).
+    pub async fn report_isrs(&self, proposals: &[IsrProposal]) -> Vec<Result<u64, Error>> {
+        let mut results = Vec::with_capacity(proposals.len());
+        for proposals in proposals.chunks(PROPOSALS_PER_REQUEST_MAX) {
+            let message = v1::ReportIsrRequest {
+                proposals: proposals.to_vec(),
+                ..v1::ReportIsrRequest::default()
+            };
+            let error = match self.propose_isr(message).await {
+                Ok(response) if response.results.len() == proposals.len() => {
+                    results.extend(response.results.into_iter().map(new_shard_epoch));
+                    continue;
+                }
+                Ok(_) => Error::OutcomeUnknown {
+                    message: "the response lacks the results of some proposals".to_owned(),
+                    leader: None,
+                },
+                Err(error) => error,
+            };
+            results.extend(std::iter::repeat_n(Err(error), proposals.len()));
+        }
+        results
     }
 
     /// Gives up a report of an ISR, a replica or a recovery after about a second if its member hangs, with an unknown
@@ -177,14 +216,17 @@ impl Broker {
         }
     }
 
-    async fn propose_isr(&self, mut message: v1::ReportIsrRequest) -> Result<u64, Error> {
+    async fn propose_isr(
+        &self,
+        mut message: v1::ReportIsrRequest,
+    ) -> Result<v1::ReportIsrResponse, Error> {
         message.leader = Some(self.session.clone());
         let pending = self.client.call(
             self.report_options(),
             message,
             |channel, request| async move { placement(channel).report_isr(request).await },
         );
-        Ok(pending.await?.shard_epoch)
+        pending.await
     }
 
     /// Reports that a new replica has caught up, in a shard that this broker leads.

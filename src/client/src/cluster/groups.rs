@@ -114,17 +114,6 @@ impl Client {
 }
 
 fn outcome(result: GroupResult) -> Result<Group, Error> {
-    let message = result.message;
-    match Code::from(result.code) {
-        Code::Ok => Ok(result.group.unwrap_or_default()),
-        _ if result.outcome_unknown => Err(Error::OutcomeUnknown {
-            message,
-            leader: None,
-        }),
-        Code::Unavailable | Code::DeadlineExceeded => Err(Error::Unavailable {
-            message,
-            leader: None,
-        }),
-        code => Err(Error::Refused { code, message }),
-    }
+    Error::check_item(result.code, result.message, result.outcome_unknown)?;
+    Ok(result.group.unwrap_or_default())
 }

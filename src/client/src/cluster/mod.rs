@@ -17,8 +17,8 @@ pub use layout::{COPY_RATE, Layout, MOVES_PAUSED, RESTART_SOAK, shard_of};
 pub use leaders::Leaders;
 pub use new_group::NewGroup;
 pub use protocol::placement::v1::{
-    Caps, ClusterName, Config, GetLoadResponse, Group, GroupMode, IsrMember, Labels, Load,
-    LoadSettings, Node, NodeState, Policy, Rules, Shard, ShardId, ShardLeader, ShardLogEnd,
+    Caps, ClusterName, Config, GetLoadResponse, Group, GroupMode, IsrMember, IsrProposal, Labels,
+    Load, LoadSettings, Node, NodeState, Policy, Rules, Shard, ShardId, ShardLeader, ShardLogEnd,
     ShardState, ShardStatus, Unclean,
 };
 pub use protocol::resource::Resource;

@@ -14,6 +14,7 @@ pub mod plans;
 pub mod shards;
 pub mod topics;
 
+mod bulk;
 pub mod controller;
 pub mod grpc;
 pub mod http;

@@ -40,6 +40,57 @@ async fn a_broker_serves_once_it_has_seen_its_registration() {
 }
 
 #[tokio::test]
+async fn isr_proposals_of_one_call_succeed_or_fail_independently() {
+    let rig = Rig::with_brokers(3).await;
+    let mut client = rig.client().await;
+    client.create_group(rig::group("orders", 9)).await.unwrap();
+    let mut shards = rig.shards("orders").await;
+    let leader = shards[0].leader;
+    shards.retain(|shard| shard.leader == leader);
+    let isr = [leader, leader % 3 + 1].map(|node| IsrMember {
+        node,
+        epoch: rig.sessions[&node].epoch,
+    });
+    let mut proposals = Vec::from_iter(shards.iter().map(|shard| IsrProposal {
+        shard: shard.id,
+        leader_epoch: shard.leader_epoch,
+        shard_epoch: shard.shard_epoch,
+        isr: isr.to_vec(),
+        advance_epoch: false,
+    }));
+    proposals[1].isr.remove(0);
+    let request = |proposals| ReportIsrRequest {
+        leader: Some(rig.sessions[&leader].clone()),
+        proposals,
+        ..Default::default()
+    };
+    let mixed = ReportIsrRequest {
+        shard: shards[0].id,
+        ..request(proposals.clone())
+    };
+    for refused in [mixed, request(vec![proposals[0].clone(); 1_001])] {
+        let status = client.report_isr(refused).await.unwrap_err();
+        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
+    }
+
+    let response = client.report_isr(request(proposals)).await.unwrap();
+    let results = response.into_inner().results;
+    let mut after = rig.shards("orders").await;
+    after.retain(|shard| shard.leader == leader);
+    assert_eq!((results.len(), after.len()), (shards.len(), shards.len()));
+    for (index, result) in results.iter().enumerate() {
+        let (before, after) = (&shards[index], &after[index]);
+        if index == 1 {
+            assert!(result.code != 0 && !result.outcome_unknown, "{result:?}");
+            assert_eq!(after.isr, before.isr, "the proposal lacks the leader");
+        } else {
+            assert_eq!((result.code, after.isr.len()), (0, 2), "{result:?}");
+            assert_eq!(result.shard_epoch, before.shard_epoch + 1);
+        }
+    }
+}
+
+#[tokio::test]
 async fn leader_reports_isr_and_leadership_can_be_transferred() {
     let rig = Rig::with_brokers(3).await;
     let mut client = rig.client().await;

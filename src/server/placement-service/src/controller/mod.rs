@@ -143,7 +143,7 @@ pub struct Controller {
     /// Allows one request at a time to plan, simulate or explain by load, since each occupies a whole core.
     load_planning: Arc<Semaphore>,
     pub(crate) bookings: bookings::Bookings,
-    /// A permit for each group that the requests for many groups may change at a time.
+    /// A permit for each change that the requests for many groups or shards may propose at a time.
     pub(crate) bulk_changes: Semaphore,
     /// Locked while a partial update is proposed.
     update_in_flight: tokio::sync::Mutex<Option<PendingReply<Reply>>>,

@@ -15,7 +15,7 @@ use crate::lookup::grpc as lookup;
 use crate::names;
 use crate::plans::grpc as plans;
 use crate::shards::grpc as shards;
-use crate::shards::grpc::{elastic, readiness};
+use crate::shards::grpc::{elastic, isr, readiness};
 use crate::topics::grpc as topics;
 use frontend::auth::presented::presented_user;
 use frontend::server::Frontend;
@@ -113,7 +113,7 @@ native_service! {
         ListShards: shards::list_shards(ListShardsRequest) -> ListShardsResponse;
         LocateKey: shards::locate_key(LocateKeyRequest) -> LocateKeyResponse;
         LocateOwner: shards::locate_owner(LocateOwnerRequest) -> LocateOwnerResponse;
-        ReportIsr: shards::report_isr(ReportIsrRequest) -> ReportIsrResponse;
+        ReportIsr: isr::report_isr(ReportIsrRequest) -> ReportIsrResponse;
         ReportReplica: shards::report_replica(ReportReplicaRequest) -> ReportReplicaResponse;
         TransferLeader: shards::transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
         ReportLogEnds: shards::report_log_ends(ReportLogEndsRequest) -> ReportLogEndsResponse;

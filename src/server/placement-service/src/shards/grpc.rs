@@ -1,6 +1,7 @@
 //! The RPCs that read, locate, explain and recover shards, and accept the brokers' reports about them.
 
 pub(crate) mod elastic;
+pub(crate) mod isr;
 pub(crate) mod readiness;
 
 use super::problems::ShardProblem;
@@ -11,7 +12,7 @@ use crate::lookup::service::{Located, OwnerQuery};
 use crate::names::{any_broker, broker_id};
 use crate::{Result, Services};
 use frontend::error::ServiceError;
-use placement_model::{Command, IsrReport, ReplicaReport, State, entity};
+use placement_model::{Command, ReplicaReport, State, entity};
 use protocol::placement::v1::*;
 
 fn view(_: &State, id: entity::ShardId, shard: &entity::Shard) -> Shard {
@@ -138,34 +139,6 @@ pub(crate) async fn locate_owner(
     Ok(LocateOwnerResponse {
         owners: owners.collect(),
         nodes: brokers.values().map(translate::node).collect(),
-        revision,
-    })
-}
-
-pub(crate) async fn report_isr(
-    services: Services<'_>,
-    request: ReportIsrRequest,
-) -> Result<ReportIsrResponse> {
-    let isr = (request.isr.iter()).map(|member| Ok((broker_id(member.node)?, member.epoch)));
-    let isr = isr.collect::<Result<_>>()?;
-    let (leader, shard) = (session_from(request.leader)?, shard_id_from(request.shard)?);
-    let command = if request.advance_epoch {
-        Command::ReplaceIsr
-    } else {
-        Command::ReportIsr
-    };
-    let report = |leader| {
-        command(IsrReport {
-            isr,
-            leader,
-            shard,
-            leader_epoch: request.leader_epoch,
-            shard_epoch: request.shard_epoch,
-        })
-    };
-    let (shard_epoch, revision) = services.shards().report(&leader, report).await?;
-    Ok(ReportIsrResponse {
-        shard_epoch,
         revision,
     })
 }

@@ -1,6 +1,7 @@
 //! Reads and explains shards, accepts their leaders' reports and transfers their leadership.
 
 use super::problems::{ProblemChecker, ShardProblem};
+use crate::bulk::concurrently;
 use crate::leader::Leader;
 use crate::load::service::Load;
 use crate::names::{ClusterName, SessionName, ShardName, find_group};
@@ -174,6 +175,20 @@ impl Shards<'_> {
     ) -> Result<Versioned<u64>> {
         let command = report(self.store.session(leader).await?);
         self.store.propose(command).await
+    }
+
+    /// Like [`Shards::report`] for many reports, each of which succeeds or fails by itself.
+    pub(crate) async fn report_all(
+        self,
+        leader: &SessionName,
+        reports: impl FnOnce(Session) -> Result<Vec<Command>>,
+    ) -> Result<Vec<Result<Versioned<u64>>>> {
+        let commands = reports(self.store.session(leader).await?)?;
+        let mut proposals = Vec::with_capacity(commands.len());
+        for command in commands {
+            proposals.push(self.store.propose::<u64>(command));
+        }
+        Ok(concurrently(self.leader, proposals).await)
     }
 
     /// Makes `to`, or else the preferred broker, the shard's leader, if the shard is at the `expected` epoch. Waits up

@@ -1,19 +1,15 @@
-//! Creates and deletes many groups. Each is a proposal of its own, and concurrent ones share a log entry and a sync.
+//! Creates and deletes many groups.
 
 use std::collections::BTreeSet;
 
-use futures::{StreamExt, stream};
 use placement_model::{Rejection, SHARDS_MAX};
-use tokio::sync::Semaphore;
 
 use super::service::Groups;
 use crate::Result;
+use crate::bulk::concurrently;
 use crate::names::ClusterName;
 use frontend::error::ServiceError;
 use placement_model::unlogged::requests::{BATCH_GROUPS_MAX, BATCH_SHARDS_MAX};
-
-/// The requests for many groups leave the other writes all but this share of `limits.proposals_count_max`.
-const PROPOSALS_DIVISOR: usize = 4;
 
 impl Groups<'_> {
     /// Runs `change` for each item, and returns the results in order. `describe` gives an item's name, and the number
@@ -23,7 +19,7 @@ impl Groups<'_> {
         cluster: &ClusterName,
         items: Vec<I>,
         describe: fn(&I) -> (&str, u32),
-        mut change: impl FnMut(I) -> F,
+        change: impl FnMut(I) -> F,
     ) -> Result<Vec<F::Output>> {
         // A caller without access gets one refusal.
         match self.store.cluster(cluster).await {
@@ -31,24 +27,9 @@ impl Groups<'_> {
             Err(error) => return Err(error),
         }
         check(&Vec::from_iter(items.iter().map(describe))).map_err(Rejection::Invalid)?;
-        let permits = &self.leader.controller.bulk_changes;
-        let changes = items
-            .into_iter()
-            .map(|item| with_permit(permits, change(item)));
-        let changes = Vec::from_iter(changes);
-        let concurrency = self
-            .store
-            .raft
-            .limits
-            .proposals_count_max
-            .div_ceil(PROPOSALS_DIVISOR);
-        Ok(stream::iter(changes).buffered(concurrency).collect().await)
+        let changes = Vec::from_iter(items.into_iter().map(change));
+        Ok(concurrently(self.leader, changes).await)
     }
-}
-
-async fn with_permit<F: Future>(permits: &Semaphore, changing: F) -> F::Output {
-    let _permit = permits.acquire().await;
-    changing.await
 }
 
 fn check(groups: &[(&str, u32)]) -> std::result::Result<(), String> {
