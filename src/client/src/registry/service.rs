@@ -68,6 +68,10 @@ async fn follow(
         match watcher.next().await {
             Ok(update) => state.send_modify(|state| {
                 state.apply(update);
+                // The balancer is rebuilt whole, so once for all instances that came or went together.
+                for update in watcher.buffered() {
+                    state.apply(update);
+                }
                 balancer.update(state.usable());
             }),
             Err(error) => {

@@ -158,6 +158,11 @@ impl RegistryWatcher {
         }
     }
 
+    /// Takes the updates that have already arrived.
+    pub(super) fn buffered(&mut self) -> VecDeque<Update> {
+        std::mem::take(&mut self.assembler.ready)
+    }
+
     async fn open(
         &self,
     ) -> Result<Option<(MemberCursor, Streaming<WatchRegistryResponse>)>, Error> {
