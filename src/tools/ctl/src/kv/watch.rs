@@ -91,7 +91,7 @@ async fn follow(
             });
         }
         let header = response.header.map_or(0, |header| header.revision);
-        let mut delivered = None;
+        let (mut delivered, mut changes) = (None, Vec::new());
         for event in response.events {
             let event = Event::decode(event).map_err(|_| Error::UnexpectedResponse {
                 endpoint: session.endpoint().to_string(),
@@ -112,15 +112,13 @@ async fn follow(
                 version: kv.version,
                 ..Item::default()
             };
-            print(
-                output,
-                &KeyEvent {
-                    kind: kind.into(),
-                    item: Some(item),
-                    ..KeyEvent::default()
-                },
-            )?;
+            changes.push(KeyEvent {
+                kind: kind.into(),
+                item: Some(item),
+                ..KeyEvent::default()
+            });
         }
+        print(output, &changes)?;
         *next = resume_revision(*next, header, delivered);
     }
 }
@@ -171,9 +169,8 @@ async fn follow_label(
                 .as_ref()
                 .is_none_or(|item| item.mod_revision <= response.revision)
         });
-        events
-            .drain(..whole)
-            .try_for_each(|event| print(output, &event))?;
+        print(output, &events[..whole])?;
+        events.drain(..whole);
         *next = response.revision + 1;
     }
 }
@@ -221,17 +218,25 @@ struct ChangeView {
     item: ItemView,
 }
 
-/// Prints a change on one line.
-fn print(output: &Output, event: &KeyEvent) -> Result<(), Error> {
-    let Some(kv) = &event.item else {
-        return Ok(());
-    };
+/// Prints each change on a line, with one write for all.
+fn print(output: &Output, events: &[KeyEvent]) -> Result<(), Error> {
+    let mut text = String::new();
+    for event in events {
+        if let Some(kv) = &event.item {
+            text.push_str(&line(output, event, kv)?);
+            text.push('\n');
+        }
+    }
+    Ok(output.bytes(text.as_bytes())?)
+}
+
+fn line(output: &Output, event: &KeyEvent, kv: &Item) -> Result<String, Error> {
     let what = match event.kind() {
         Kind::Put => "put",
         Kind::Delete => "delete",
         Kind::Unlabeled => "unlabeled",
     };
-    let line = match output.format() {
+    Ok(match output.format() {
         Some(Format::Json) => {
             let change = ChangeView {
                 event: what,
@@ -246,8 +251,7 @@ fn print(output: &Output, event: &KeyEvent) -> Result<(), Error> {
             let line = format!("{} {what} {key} {value}", kv.mod_revision);
             line.trim_end().to_owned()
         }
-    };
-    Ok(output.bytes(format!("{line}\n").as_bytes())?)
+    })
 }
 
 #[cfg(test)]
