@@ -33,7 +33,8 @@ class Assignments(WorkerStream[pb.WatchClusterResponse]):
         self._revision = 0
         self._groups: dict[int, str] = {}
         self.settings: dict[int, Mapping[str, str]] = {}
-        self._epochs: dict[tuple[int, int], int] = {}
+        # The epochs of the assigned shards, by group id and shard number.
+        self._epochs: dict[int, dict[int, int]] = {}
         self._parts: list[pb.WatchClusterResponse] = []
         # A revision with its assignments and configuration, replaced as a whole. It never goes back.
         self.latest: tuple[int, dict[ShardName, Assignment], Config] = (0, {}, Config())
@@ -58,8 +59,9 @@ class Assignments(WorkerStream[pb.WatchClusterResponse]):
         if message.revision >= self.latest[0]:
             assigned = {
                 (self._groups[group], number): Assignment(group, epoch)
-                for (group, number), epoch in self._epochs.items()
+                for group, epochs in self._epochs.items()
                 if group in self._groups
+                for number, epoch in epochs.items()
             }
             self.latest = message.revision, assigned, self._config()
             self._wake.set()
@@ -73,13 +75,13 @@ class Assignments(WorkerStream[pb.WatchClusterResponse]):
             case "removed_group":
                 self.settings.pop(change.removed_group, None)
                 self._groups.pop(change.removed_group, None)
-                self._epochs = {it: epoch for it, epoch in self._epochs.items() if it[0] != change.removed_group}
+                self._epochs.pop(change.removed_group, None)
             case "shard" if (shard.leader, shard.leader_node_epoch) == (self._session.node, self._session.epoch):
-                self._epochs[shard.id.group, shard.id.number] = shard.leader_epoch
+                self._epochs.setdefault(shard.id.group, {})[shard.id.number] = shard.leader_epoch
             case "shard":
-                self._epochs.pop((shard.id.group, shard.id.number), None)
+                self._epochs.get(shard.id.group, {}).pop(shard.id.number, None)
             case "removed_shard":
-                self._epochs.pop((change.removed_shard.group, change.removed_shard.number), None)
+                self._epochs.get(change.removed_shard.group, {}).pop(change.removed_shard.number, None)
             case "config":
                 self._configs[change.config.node] = change.config
 
