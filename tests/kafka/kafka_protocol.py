@@ -222,6 +222,43 @@ def emptied_group_is_deleted_and_commits_are_readable(directory: Path) -> None:
     assert value.startswith(struct.pack(">hq", 3, 1))
 
 
+def many_items_keep_their_order_and_their_own_errors(directory: Path) -> None:
+    def errors(key: int, version: int, body: bytes) -> list[tuple[str, int]]:
+        response = broker.call(key, version, body)
+        found = []
+        for _ in range(response.take("ii")[1]):
+            found.append((response.string(), response.take("h")))
+            if key != wire.DELETE_TOPICS:
+                response.string()
+        return found
+
+    Fleet(directory)
+    broker = Connection()
+    timeout = struct.pack(">i", 10_000)
+    # More than the broker handles at a time, and not in the order of their names.
+    names = [f"topic-{number}" for number in range(150, 0, -1)]
+    succeeded = [(name, 0) for name in names]
+
+    topics = [string(name) + struct.pack(">ih", 1, 3) + array() + array() for name in ("twice", *names, "a b", "twice")]
+    assert errors(wire.CREATE_TOPICS, 2, array(*topics) + timeout + b"\0") == [
+        ("twice", KafkaError.INVALID_REQUEST),
+        *succeeded,
+        ("a b", KafkaError.TOPIC_EXCEPTION),
+    ]
+
+    growths = [string(name) + struct.pack(">ii", 2, -1) for name in (names[0], names[1], names[0])]
+    assert errors(wire.CREATE_PARTITIONS, 0, array(*growths) + timeout + b"\0") == [
+        *succeeded[:2],
+        (names[0], KafkaError.INVALID_PARTITIONS),
+    ]
+
+    assert errors(wire.DELETE_TOPICS, 1, array(*map(string, ("twice", *names, names[0]))) + timeout) == [
+        ("twice", KafkaError.UNKNOWN_TOPIC_OR_PART),
+        *succeeded,
+        (names[0], KafkaError.UNKNOWN_TOPIC_OR_PART),
+    ]
+
+
 def advertised_address_is_in_the_metadata(directory: Path) -> None:
     fleet = Fleet(directory)
     fleet.stop(3)
@@ -248,5 +285,6 @@ TESTS = (
     records_are_deleted_and_configs_changed,
     members_stay_in_their_group,
     emptied_group_is_deleted_and_commits_are_readable,
+    many_items_keep_their_order_and_their_own_errors,
     advertised_address_is_in_the_metadata,
 )

@@ -4,11 +4,13 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
-use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
 use placement_broker::{Broker, ShardId};
+use tokio::sync::Semaphore;
 
 use crate::api::check_items;
 use crate::groups::{OFFSETS_TOPIC, feed};
+use crate::items::side_by_side;
 use crate::records::{self, Found};
 use crate::server::{Server, code, partition_error};
 
@@ -19,6 +21,15 @@ const EARLIEST: i64 = -2;
 const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 /// A lookup reads about this much at a time.
 const SEARCH_BYTES: usize = 64 << 10;
+/// The lookups by time of one request that run at a time. Each holds a batch in memory.
+const SEARCHES_MAX: usize = 4;
+
+/// One partition of a request.
+struct Wanted {
+    topic: TopicName,
+    index: i32,
+    timestamp: i64,
+}
 
 pub async fn list_offsets(
     server: &Server,
@@ -26,30 +37,55 @@ pub async fn list_offsets(
     version: i16,
 ) -> anyhow::Result<ListOffsetsResponse> {
     check_items(request.topics.iter().map(|topic| topic.partitions.len()))?;
+    let mut all = Vec::new();
+    for topic in &request.topics {
+        all.extend(topic.partitions.iter().map(|partition| Wanted {
+            topic: topic.name.clone(),
+            index: partition.partition_index,
+            timestamp: partition.timestamp,
+        }));
+    }
+    let searches = Semaphore::new(SEARCHES_MAX);
+    let answers = side_by_side(
+        all,
+        |wanted| (wanted.topic.clone(), wanted.index),
+        |wanted| answer(server, wanted, &searches, version),
+    )
+    .await;
+    let mut answers = answers.into_iter();
     let mut response = ListOffsetsResponse::default();
     for topic in request.topics {
-        let mut listed = ListOffsetsTopicResponse::default();
-        for partition in topic.partitions {
-            let result = match server.partition(&topic.name, partition.partition_index) {
-                Ok(_) if partition.timestamp < EARLIEST => Err(ResponseError::UnsupportedVersion),
-                Ok(shard) => look_up(&server.broker, &topic.name, shard, partition.timestamp)
-                    .await
-                    .map_err(|error| of_leader(server, shard, error, version)),
-                Err(error) => Err(error),
-            };
-            let answer = ListOffsetsPartitionResponse::default()
-                .with_partition_index(partition.partition_index)
-                .with_error_code(code(&result));
-            let found = result.unwrap_or(Found::at(-1));
-            listed.partitions.push(
-                answer
-                    .with_offset(found.offset)
-                    .with_timestamp(found.timestamp),
-            );
-        }
+        let own = answers.by_ref().take(topic.partitions.len());
+        let listed = ListOffsetsTopicResponse::default().with_partitions(own.collect());
         response.topics.push(listed.with_name(topic.name));
     }
     Ok(response)
+}
+
+async fn answer(
+    server: &Server,
+    wanted: Wanted,
+    searches: &Semaphore,
+    version: i16,
+) -> ListOffsetsPartitionResponse {
+    let _search = match wanted.timestamp {
+        0.. => searches.acquire().await.ok(),
+        _ => None,
+    };
+    let result = match server.partition(&wanted.topic, wanted.index) {
+        Ok(_) if wanted.timestamp < EARLIEST => Err(ResponseError::UnsupportedVersion),
+        Ok(shard) => look_up(&server.broker, &wanted.topic, shard, wanted.timestamp)
+            .await
+            .map_err(|error| of_leader(server, shard, error, version)),
+        Err(error) => Err(error),
+    };
+    let error_code = code(&result);
+    let found = result.unwrap_or(Found::at(-1));
+    ListOffsetsPartitionResponse::default()
+        .with_partition_index(wanted.index)
+        .with_error_code(error_code)
+        .with_offset(found.offset)
+        .with_timestamp(found.timestamp)
 }
 
 /// A leader that does not know yet what is committed says so, and does not send the client to look for another.

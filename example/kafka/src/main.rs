@@ -12,6 +12,7 @@ mod delete_records;
 mod fetch;
 mod frame;
 mod groups;
+mod items;
 mod legacy;
 mod list_offsets;
 mod metadata;

@@ -12,6 +12,8 @@ use placement_broker::client::Error;
 use placement_broker::client::registry::{Counter, EntryKind, Filter, Registry, entry};
 use tokio::time::{sleep, timeout};
 
+use crate::items::side_by_side;
+
 /// With the longest name of a topic, it fills the 256 bytes of a counter's name.
 const PREFIX: &str = "failed:";
 /// How long a response waits until the center has the names.
@@ -37,19 +39,16 @@ impl RefusedNames {
         names.retain(|name| self.unstored.lock().insert(name.clone()));
         let this = Arc::clone(self);
         let storing = tokio::spawn(async move {
-            for name in names {
-                this.store(&name).await;
-                this.unstored.lock().remove(&name);
-            }
+            side_by_side(names, String::clone, |name| this.store(name)).await;
         });
         let _ = timeout(STORE_TIME, storing).await;
     }
 
-    async fn store(&self, name: &str) {
+    async fn store(&self, name: String) {
         let counter = format!("{PREFIX}{name}");
         loop {
             match self.registry.add(&counter, 1).await {
-                Ok(_) => return,
+                Ok(_) => break,
                 Err(Error::Unavailable { .. } | Error::OutcomeUnknown { .. }) => {
                     sleep(STORE_BACKOFF).await
                 }
@@ -57,10 +56,11 @@ impl RefusedNames {
                     log::warn!(
                         "cannot keep the topic {name} from being created on first use: {error}"
                     );
-                    return;
+                    break;
                 }
             }
         }
+        self.unstored.lock().remove(&name);
     }
 
     /// The names that any broker has refused.

@@ -22,6 +22,7 @@ use placement_broker::client::{self, Code};
 
 use crate::configs::Configs;
 use crate::groups::OFFSETS_TOPIC;
+use crate::items::side_by_side;
 use crate::metadata::is_live;
 use crate::server::Server;
 
@@ -95,45 +96,68 @@ pub async fn await_view(server: &Server, shows_change: impl FnMut(&Layout) -> bo
 }
 
 pub async fn create(server: &Server, request: CreateTopicsRequest) -> CreateTopicsResponse {
-    let mut response = CreateTopicsResponse::default();
+    let validate_only = request.validate_only;
     let mut counts = BTreeMap::<TopicName, usize>::new();
     for topic in &request.topics {
         *counts.entry(topic.name.clone()).or_default() += 1;
     }
-    let mut refused = Vec::new();
+    let mut topics = Vec::new();
     for topic in request.topics {
-        let planned = match counts.remove(&topic.name) {
-            Some(1) => plan(server, &topic),
-            Some(_) => refuse(
-                ResponseError::InvalidRequest,
-                "the request has this name twice",
-            ),
-            None => continue,
-        };
-        let (code, message) = code_and_message(match planned {
-            Ok((group, _)) if !request.validate_only => create_group(server, group).await,
-            Ok((_, policy)) => check_running_brokers(server, policy),
-            Err(refusal) => Err(refusal),
-        });
-        let name = topic.name.as_str();
-        if !request.validate_only && check_name(name).is_ok() {
-            if code == 0 {
-                server.refused_names.remove(name).await;
-            } else if existing(server, name).is_err() {
-                let reason = message.as_deref().unwrap_or_default();
-                log::warn!(
-                    "the topic {name} is refused, and will not be created on first use: {reason:?}"
-                );
-                refused.push(name.to_owned());
-            }
+        if let Some(count) = counts.remove(&topic.name) {
+            topics.push((topic, count));
         }
-        let result = CreatableTopicResult::default().with_name(topic.name);
-        response
-            .topics
-            .push(result.with_error_code(code).with_error_message(message));
+    }
+    let results = side_by_side(
+        topics,
+        |(topic, _)| topic.name.clone(),
+        |(topic, count)| create_topic(server, topic, count, validate_only),
+    )
+    .await;
+    let mut refused = Vec::new();
+    for result in &results {
+        let name = result.name.as_str();
+        if result.error_code != 0
+            && !validate_only
+            && check_name(name).is_ok()
+            && existing(server, name).is_err()
+        {
+            let reason = result.error_message.as_deref().unwrap_or_default();
+            log::warn!(
+                "the topic {name} is refused, and will not be created on first use: {reason:?}"
+            );
+            refused.push(name.to_owned());
+        }
     }
     server.refused_names.add(refused).await;
-    response
+    CreateTopicsResponse::default().with_topics(results)
+}
+
+/// Creates a topic that its request names `count` times.
+async fn create_topic(
+    server: &Server,
+    topic: CreatableTopic,
+    count: usize,
+    validate_only: bool,
+) -> CreatableTopicResult {
+    let planned = match count {
+        1 => plan(server, &topic),
+        _ => refuse(
+            ResponseError::InvalidRequest,
+            "the request has this name twice",
+        ),
+    };
+    let (code, message) = code_and_message(match planned {
+        Ok((group, _)) if !validate_only => create_group(server, group).await,
+        Ok((_, policy)) => check_running_brokers(server, policy),
+        Err(refusal) => Err(refusal),
+    });
+    if code == 0 && !validate_only {
+        server.refused_names.remove(topic.name.as_str()).await;
+    }
+    CreatableTopicResult::default()
+        .with_name(topic.name)
+        .with_error_code(code)
+        .with_error_message(message)
 }
 
 /// Creates the `missing` topics, and returns those that it never will, because a client has failed to create them.
@@ -146,10 +170,10 @@ pub async fn create_on_first_use(server: &Server, missing: Vec<TopicName>) -> Ve
         }
     };
     let is_refused = |name: &TopicName| names.contains(name.as_str());
-    let (refused, allowed): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_refused);
-    for name in allowed.into_iter().take(CREATIONS_MAX) {
-        create_with_defaults(server, name).await;
-    }
+    let (refused, mut allowed): (Vec<_>, Vec<_>) = missing.into_iter().partition(is_refused);
+    allowed.truncate(CREATIONS_MAX);
+    let handle = |name: TopicName| create_with_defaults(server, name);
+    side_by_side(allowed, TopicName::clone, handle).await;
     refused
 }
 
@@ -233,19 +257,29 @@ fn plan(server: &Server, topic: &CreatableTopic) -> Result<(NewGroup, Policy), R
 }
 
 pub async fn grow(server: &Server, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
-    let mut response = CreatePartitionsResponse::default();
-    for topic in request.topics {
-        let (code, message) = code_and_message(match check_growth(server, &topic) {
-            Ok(policy) if request.validate_only => check_running_brokers(server, policy),
-            Ok(_) => grow_group(server, &topic.name, topic.count as u32).await,
-            Err(refusal) => Err(refusal),
-        });
-        let result = CreatePartitionsTopicResult::default().with_name(topic.name);
-        response
-            .results
-            .push(result.with_error_code(code).with_error_message(message));
-    }
-    response
+    let validate_only = request.validate_only;
+    let results = side_by_side(
+        request.topics,
+        |topic| topic.name.clone(),
+        |topic| grow_topic(server, topic, validate_only),
+    );
+    CreatePartitionsResponse::default().with_results(results.await)
+}
+
+async fn grow_topic(
+    server: &Server,
+    topic: CreatePartitionsTopic,
+    validate_only: bool,
+) -> CreatePartitionsTopicResult {
+    let (code, message) = code_and_message(match check_growth(server, &topic) {
+        Ok(policy) if validate_only => check_running_brokers(server, policy),
+        Ok(_) => grow_group(server, &topic.name, topic.count as u32).await,
+        Err(refusal) => Err(refusal),
+    });
+    CreatePartitionsTopicResult::default()
+        .with_name(topic.name)
+        .with_error_code(code)
+        .with_error_message(message)
 }
 
 /// Returns the topic's policy.
@@ -293,13 +327,16 @@ async fn grow_group(server: &Server, name: &str, shards: u32) -> Result<(), Refu
 }
 
 pub async fn delete(server: &Server, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-    let mut response = DeleteTopicsResponse::default();
-    for name in request.topic_names {
-        let (code, _) = code_and_message(delete_group(server, &name).await);
-        let result = DeletableTopicResult::default().with_name(Some(name));
-        response.responses.push(result.with_error_code(code));
-    }
-    response
+    let handle = |name: TopicName| delete_topic(server, name);
+    let results = side_by_side(request.topic_names, TopicName::clone, handle);
+    DeleteTopicsResponse::default().with_responses(results.await)
+}
+
+async fn delete_topic(server: &Server, name: TopicName) -> DeletableTopicResult {
+    let (code, _) = code_and_message(delete_group(server, &name).await);
+    DeletableTopicResult::default()
+        .with_name(Some(name))
+        .with_error_code(code)
 }
 
 async fn delete_group(server: &Server, name: &str) -> Result<(), Refusal> {

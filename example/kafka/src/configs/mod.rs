@@ -9,14 +9,15 @@ use kafka_protocol::messages::describe_configs_response::{
 };
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, alter_configs_response,
-    incremental_alter_configs_response,
+    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, alter_configs_request,
+    alter_configs_response, incremental_alter_configs_request, incremental_alter_configs_response,
 };
 use placement_broker::client::cluster::{Group, GroupChange};
 
 pub use topic::{Configs, KNOWS_CLEANUP_POLICY, KNOWS_LAGS, rules_of};
 
 use crate::api::check_items;
+use crate::items::side_by_side;
 use crate::server::Server;
 use crate::topics::{Refusal, await_view, check_name, code_and_message, existing, refuse};
 
@@ -76,63 +77,77 @@ fn describe_topic(server: &Server, group: &Group) -> Vec<DescribeConfigsResource
 
 /// AlterConfigs gives the configs that it does not name their defaults.
 pub async fn replace(server: &Server, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let mut response = AlterConfigsResponse::default();
-    for resource in request.resources {
-        let edit = |configs: &mut Configs| {
-            *configs = Configs::new(configs.policy);
-            for config in &resource.configs {
-                match &config.value {
-                    Some(value) => configs.set(&config.name, value)?,
-                    None => configs.reset(&config.name),
-                }
+    let validate_only = request.validate_only;
+    let results = side_by_side(
+        request.resources,
+        |resource| resource.resource_name.clone(),
+        |resource| replace_resource(server, resource, validate_only),
+    );
+    AlterConfigsResponse::default().with_responses(results.await)
+}
+
+async fn replace_resource(
+    server: &Server,
+    resource: alter_configs_request::AlterConfigsResource,
+    validate_only: bool,
+) -> alter_configs_response::AlterConfigsResourceResponse {
+    let edit = |configs: &mut Configs| {
+        *configs = Configs::new(configs.policy);
+        for config in &resource.configs {
+            match &config.value {
+                Some(value) => configs.set(&config.name, value)?,
+                None => configs.reset(&config.name),
             }
-            Ok(())
-        };
-        let (kind, name) = (resource.resource_type, &resource.resource_name);
-        let (code, message) =
-            code_and_message(alter(server, kind, name, request.validate_only, edit).await);
-        response.responses.push(
-            alter_configs_response::AlterConfigsResourceResponse::default()
-                .with_resource_type(kind)
-                .with_resource_name(resource.resource_name)
-                .with_error_code(code)
-                .with_error_message(message),
-        );
-    }
-    response
+        }
+        Ok(())
+    };
+    let (kind, name) = (resource.resource_type, &resource.resource_name);
+    let (code, message) = code_and_message(alter(server, kind, name, validate_only, edit).await);
+    alter_configs_response::AlterConfigsResourceResponse::default()
+        .with_resource_type(kind)
+        .with_resource_name(resource.resource_name)
+        .with_error_code(code)
+        .with_error_message(message)
 }
 
 pub async fn update(
     server: &Server,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let mut response = IncrementalAlterConfigsResponse::default();
-    for resource in request.resources {
-        let edit = |configs: &mut Configs| {
-            for config in &resource.configs {
-                let value = config.value.as_deref().unwrap_or_default();
-                match config.config_operation {
-                    SET => configs.set(&config.name, value)?,
-                    DELETE => configs.reset(&config.name),
-                    APPEND => configs.append(&config.name, value)?,
-                    SUBTRACT => configs.subtract(&config.name, value)?,
-                    _ => return refuse(ResponseError::InvalidRequest, "the operation is unknown"),
-                }
+    let validate_only = request.validate_only;
+    let results = side_by_side(
+        request.resources,
+        |resource| resource.resource_name.clone(),
+        |resource| update_resource(server, resource, validate_only),
+    );
+    IncrementalAlterConfigsResponse::default().with_responses(results.await)
+}
+
+async fn update_resource(
+    server: &Server,
+    resource: incremental_alter_configs_request::AlterConfigsResource,
+    validate_only: bool,
+) -> incremental_alter_configs_response::AlterConfigsResourceResponse {
+    let edit = |configs: &mut Configs| {
+        for config in &resource.configs {
+            let value = config.value.as_deref().unwrap_or_default();
+            match config.config_operation {
+                SET => configs.set(&config.name, value)?,
+                DELETE => configs.reset(&config.name),
+                APPEND => configs.append(&config.name, value)?,
+                SUBTRACT => configs.subtract(&config.name, value)?,
+                _ => return refuse(ResponseError::InvalidRequest, "the operation is unknown"),
             }
-            Ok(())
-        };
-        let (kind, name) = (resource.resource_type, &resource.resource_name);
-        let (code, message) =
-            code_and_message(alter(server, kind, name, request.validate_only, edit).await);
-        response.responses.push(
-            incremental_alter_configs_response::AlterConfigsResourceResponse::default()
-                .with_resource_type(kind)
-                .with_resource_name(resource.resource_name)
-                .with_error_code(code)
-                .with_error_message(message),
-        );
-    }
-    response
+        }
+        Ok(())
+    };
+    let (kind, name) = (resource.resource_type, &resource.resource_name);
+    let (code, message) = code_and_message(alter(server, kind, name, validate_only, edit).await);
+    incremental_alter_configs_response::AlterConfigsResourceResponse::default()
+        .with_resource_type(kind)
+        .with_resource_name(resource.resource_name)
+        .with_error_code(code)
+        .with_error_message(message)
 }
 
 async fn alter(

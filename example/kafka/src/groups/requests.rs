@@ -20,6 +20,7 @@ use super::commits::{load, store};
 use super::group::{Awaited, Caller, Group};
 use super::offsets::kept;
 use super::{OFFSETS_SHARDS, OFFSETS_TOPIC, Offsets, groups_of, with_group};
+use crate::items::side_by_side;
 use crate::metadata::has_live_isr;
 use crate::server::{Server, code};
 
@@ -98,18 +99,20 @@ pub async fn describe(
     // A short request could otherwise have a huge response.
     let mut seen = HashSet::new();
     request.groups.retain(|name| seen.insert(name.clone()));
-    let mut response = DescribeGroupsResponse::default();
-    for name in request.groups {
-        let described = match find(server, &name).await {
-            Ok(described) => described,
-            Err(ResponseError::GroupIdNotFound) => {
-                DescribedGroup::default().with_group_state("Dead".into())
-            }
-            Err(error) => DescribedGroup::default().with_error_code(error.code()),
-        };
-        response.groups.push(described.with_group_id(name));
-    }
-    response
+    let handle = |name: GroupId| describe_group(server, name);
+    let described = side_by_side(request.groups, GroupId::clone, handle);
+    DescribeGroupsResponse::default().with_groups(described.await)
+}
+
+async fn describe_group(server: &Server, name: GroupId) -> DescribedGroup {
+    let described = match find(server, &name).await {
+        Ok(described) => described,
+        Err(ResponseError::GroupIdNotFound) => {
+            DescribedGroup::default().with_group_state("Dead".into())
+        }
+        Err(error) => DescribedGroup::default().with_error_code(error.code()),
+    };
+    described.with_group_id(name)
 }
 
 /// A group exists while it has members or offsets, and for a while after its last member has left.
@@ -176,18 +179,21 @@ pub async fn list(server: &Server, request: ListGroupsRequest) -> ListGroupsResp
 }
 
 pub async fn delete(server: &Server, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
-    let mut response = DeleteGroupsResponse::default();
-    for name in request.groups_names {
-        let result = match find(server, &name).await {
-            Ok(group) if group.members.is_empty() => {
-                let deleted = store(server, &name, Vec::new()).await;
-                deleted.and_then(|()| with_group(server, &name, |group, _| group.delete()))
-            }
-            Ok(_) => Err(ResponseError::NonEmptyGroup),
-            Err(error) => Err(error),
-        };
-        let answer = DeletableGroupResult::default().with_group_id(name);
-        response.results.push(answer.with_error_code(code(&result)));
-    }
-    response
+    let handle = |name: GroupId| delete_group(server, name);
+    let results = side_by_side(request.groups_names, GroupId::clone, handle);
+    DeleteGroupsResponse::default().with_results(results.await)
+}
+
+async fn delete_group(server: &Server, name: GroupId) -> DeletableGroupResult {
+    let result = match find(server, &name).await {
+        Ok(group) if group.members.is_empty() => {
+            let deleted = store(server, &name, Vec::new()).await;
+            deleted.and_then(|()| with_group(server, &name, |group, _| group.delete()))
+        }
+        Ok(_) => Err(ResponseError::NonEmptyGroup),
+        Err(error) => Err(error),
+    };
+    DeletableGroupResult::default()
+        .with_group_id(name)
+        .with_error_code(code(&result))
 }
