@@ -7,12 +7,12 @@ use placement_client::cluster::{ClusterView, NewGroup};
 use super::Broker;
 use crate::Error;
 use crate::cause::Unavailable;
+use crate::runtime::driver::calls::stopped;
 
 /// How long a view may take to show what the center has.
 pub(super) const VIEW_TIME: Duration = Duration::from_secs(5);
 /// How long a new group waits for its name to be stored.
 const NAME_TIME: Duration = Duration::from_secs(1);
-const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 fn lagging() -> Error {
     Unavailable::LayoutTimedOut.error()
@@ -126,9 +126,11 @@ impl Broker {
     /// Waits until the driver has applied the layout that the view has now, and returns its revision.
     pub(super) async fn await_driver(&self) -> Result<u64, Error> {
         let revision = self.0.view.layout().revision;
-        while self.0.control.request(|state| state.revision).await? < revision {
-            self.pause(RETRY_BACKOFF).await;
-        }
+        let mut applied = self.0.layout_revision.clone();
+        let reached = applied.wait_for(|applied| *applied >= revision).await;
+        reached.map(drop).map_err(|_| stopped())?;
+        // A closed channel still has its last revision.
+        applied.has_changed().map_err(|_| stopped())?;
         Ok(revision)
     }
 }

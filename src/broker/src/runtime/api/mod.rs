@@ -56,6 +56,8 @@ pub(super) struct Handle {
     pub(super) serving: watch::Receiver<()>,
     pub(super) connections: mpsc::Sender<std::net::TcpStream>,
     pub(super) view: ClusterView,
+    /// The revision of the last layout that the driver has applied. The channel closes when the driver stops.
+    pub(super) layout_revision: watch::Receiver<u64>,
     /// The broker's registration. The reference is weak, so that the heartbeats end with [`Running`](crate::Running).
     pub(super) session: Weak<Session>,
     pub(super) member: IsrMember,

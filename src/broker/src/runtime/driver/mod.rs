@@ -24,7 +24,7 @@ use log::Level;
 use parking_lot::Mutex;
 use placement_client::broker::Broker as Session;
 use placement_client::cluster::ClusterView;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::timeout;
 
 use self::calls::Calls;
@@ -53,6 +53,8 @@ pub(crate) struct Driver {
     state: Mutex<State>,
     pub(crate) session: Arc<Session>,
     pub(crate) view: ClusterView,
+    /// The revision of the last layout that was applied, for callers on other threads.
+    pub(crate) layout_revision: watch::Sender<u64>,
     calls: Calls,
     machines: Vec<Binding>,
     /// The version of the application.
@@ -129,6 +131,7 @@ impl Driver {
             unfinished,
             session,
             view,
+            layout_revision: watch::Sender::new(0),
             calls,
             outside: tokio::runtime::Handle::current(),
             report_permits: Arc::new(Semaphore::new(REPORTS_MAX)),

@@ -10,7 +10,7 @@ use crc32c::crc32c;
 use prost::Message;
 use std::io::Write;
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::Calls;
 use crate::Error;
@@ -21,8 +21,8 @@ use crate::storage::sync_path;
 /// The name of the settings file, which has the prefix that a [`Directory`](crate::Directory) reserves.
 const FILE: &str = "placement-identity-retention";
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The least pause between two writes, while many groups are created.
-const PAUSE_MIN: Duration = Duration::from_millis(50);
+/// The pause after a write is as long as that write, up to this time. Groups that are created together share a write.
+const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 pub(crate) fn read(directory: &Path) -> Option<Settings> {
     let bytes = fs::read(directory.join(FILE)).ok()?;
@@ -74,18 +74,23 @@ pub(crate) async fn store(
     let mut stored = Vec::new();
     loop {
         // The name of a new group is stored at once, since it may get records at once.
-        sleep(PAUSE_MIN).await;
         let _ = timeout(INTERVAL, progress.has_new_groups.notified()).await;
         let (revision, message) = calls
             .call(|state| (state.revision, state.core.settings.encode_to_vec()))
             .await?;
+        let mut pause = None;
         if message != stored {
+            let began = Instant::now();
             let directory = directory.clone();
             let writing = move || write(&directory, &message).map(|()| message);
             stored = blocking("store the retentions", writing)
                 .await
                 .unwrap_or(stored);
+            pause = Some(PAUSE_MAX.min(began.elapsed()));
         }
         progress.revision.send_replace(revision);
+        if let Some(pause) = pause {
+            sleep(pause).await;
+        }
     }
 }

@@ -147,6 +147,7 @@ impl Driver {
             machines.update(&self, layout);
             self.with(|state| state.journal.forget_deleted(layout));
             on_layout(layout, &leaders);
+            self.layout_revision.send_replace(layout.revision);
             sleep((LAYOUT_PAUSE_FACTOR * began.elapsed()).min(LAYOUT_PAUSE_MAX)).await;
         }
     }

@@ -166,7 +166,6 @@ impl Broker {
         .map_err(Error::cannot("start a thread"))?;
         let requests = Requests::new(&mut calls_rx, Arc::clone(&driver.disk_reads));
         let (reference, lost_groups) = (driver.reference(), Arc::clone(&driver.lost_groups));
-        let settings = settings::Progress::new(&driver.has_new_groups);
         let has_crash_news = Arc::clone(&driver.has_crash_news);
         let (meters, tenure) = (Arc::clone(&driver.meters), driver.tenure());
         let lease_signals = membership::LeaseSignals::new();
@@ -176,7 +175,7 @@ impl Broker {
         }
         let broker = Broker(Arc::new(Handle {
             control: calls.clone(),
-            settings,
+            settings: settings::Progress::new(&driver.has_new_groups),
             requests,
             meters,
             peek_permits: options
@@ -186,6 +185,7 @@ impl Broker {
             serving: serving.subscribe(),
             connections,
             view: view.clone(),
+            layout_revision: driver.layout_revision.subscribe(),
             session: Arc::downgrade(&session),
             member: me,
             started: Instant::now(),
