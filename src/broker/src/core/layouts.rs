@@ -1,5 +1,5 @@
-//! How the core takes up a layout. A change of a few shards costs the same however many replicas there are, unless one
-//! of them loses a peer.
+//! How the core takes up a layout. A change of a few shards or groups costs the same however many replicas there are,
+//! unless one of them loses a peer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,14 +21,24 @@ impl Core {
     /// Leads, follows and sets aside replicas as the broker's own view says. Report the
     /// [applied revision](Core::applied_revision) whenever that changes.
     pub fn apply(&mut self, layout: &Layout) {
-        self.apply_excerpt(layout, None);
+        self.apply_excerpt(layout, None, &[]);
     }
 
     /// Like [`Core::apply`], for the parts of an [`Excerpt`](placement_client::cluster::Excerpt): a layout that has
-    /// only the `changed` shards, or else all.
-    pub(crate) fn apply_excerpt(&mut self, layout: &Layout, changed: Option<&[ShardId]>) {
-        self.settings_warning = self.settings.update(layout);
-        self.has_new_groups |= layout.revision > 0 && self.settings.known_groups.update(layout);
+    /// only the `changed` shards, or else all. With `changed`, no other groups than the `changed_groups` differ.
+    pub(crate) fn apply_excerpt(
+        &mut self,
+        layout: &Layout,
+        changed: Option<&[ShardId]>,
+        changed_groups: &[u32],
+    ) {
+        // After a restore, what this broker knows of a group can also change without the group.
+        let is_partial = changed.is_some() && !self.settings.known_groups.follows_restore(layout);
+        let groups = is_partial.then_some(changed_groups);
+        let reconfigured = self.settings.update(layout, groups);
+        self.settings_warning = self.settings.warning(layout);
+        self.has_new_groups |=
+            layout.revision > 0 && self.settings.known_groups.update(layout, groups);
         let context = &mut self.context;
         let peers = layout.nodes.values().map(|node| (node.id, Peer::of(node)));
         context.peers = peers.collect();
@@ -56,9 +66,21 @@ impl Core {
         visit(&mut self.replicas, changed, update);
         context.revision = layout.revision;
         let has_lost_peers = std::mem::take(&mut context.has_lost_peers);
+        if changed.is_some() {
+            for group in reconfigured {
+                self.configure_group(group);
+            }
+        }
         self.find_peers(changed.filter(|_| !has_lost_peers));
         self.configure_copies(layout);
         self.admit_waiting();
+    }
+
+    /// Passes the settings of a group to all its replicas.
+    pub(super) fn configure_group(&mut self, group: u32) {
+        for (_, replica) in self.replicas.range_mut((group, 0)..=(group, u32::MAX)) {
+            replica.log.configure(&self.settings, &mut self.context);
+        }
     }
 
     /// The revision to report as applied. It is behind the layout while a deposed leader commits its last appends.

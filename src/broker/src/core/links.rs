@@ -250,9 +250,7 @@ impl Core {
             && self.replicas.contains_key(&key(shard))
             && self.settings.adopt_override(setting, group, *value)
         {
-            for (_, replica) in self.replicas.range_mut((group, 0)..=(group, u32::MAX)) {
-                replica.log.configure(&self.settings, &mut self.context);
-            }
+            self.configure_group(group);
         }
     }
 

@@ -2,12 +2,13 @@
 
 use super::GroupSettings;
 use super::elastic::{KeyRanges, Lineage, key_hash, lineage_of};
-use super::excerpt::ChangeLog;
+use super::excerpt::{ChangeLog, Subject};
 use conventions::crash::{CrashEvidence, LAST_CRASH};
 use protocol::placement::v1::{
     Config, Group, Node, Shard, ShardId, WatchClusterResponse, change::Change,
 };
 use std::collections::{BTreeMap, HashMap};
+use std::hash::Hash;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The broker setting behind [`Layout::copy_rate`].
@@ -129,39 +130,81 @@ impl Layout {
         versions.max().unwrap_or(0)
     }
 
-    pub(super) fn with_only(&self, ids: &[ShardId]) -> Layout {
-        let shard = |id: &ShardId| Some((*id, self.shards.get(id)?.clone()));
-        let lineage = |id: &ShardId| Some((*id, self.lineages.get(id)?.clone()));
+    pub(super) fn without_shards(&self) -> Layout {
         Layout {
             revision: self.revision,
             nodes: self.nodes.clone(),
             groups: self.groups.clone(),
-            shards: ids.iter().filter_map(shard).collect(),
+            shards: HashMap::new(),
             configs: self.configs.clone(),
             settings: self.settings.clone(),
             ranges: self.ranges.clone(),
-            lineages: ids.iter().filter_map(lineage).collect(),
+            lineages: HashMap::new(),
             ids_by_name: self.ids_by_name.clone(),
+        }
+    }
+
+    /// Replaces all shards with those of `source` that have these `ids`.
+    pub(super) fn copy_shards(&mut self, source: &Layout, ids: &[ShardId]) {
+        (self.shards, self.lineages) = (HashMap::new(), HashMap::new());
+        for id in ids {
+            copy_entry(&mut self.shards, &source.shards, id);
+            copy_entry(&mut self.lineages, &source.lineages, id);
+        }
+    }
+
+    /// Takes the revision, the configurations and the `groups` with these ids from a `newer` layout.
+    pub(super) fn catch_up(&mut self, newer: &Layout, groups: &[u32]) {
+        self.revision = newer.revision;
+        self.configs.clone_from(&newer.configs);
+        for id in groups {
+            for group in self.groups.get(id).into_iter().chain(newer.groups.get(id)) {
+                copy_entry(&mut self.ids_by_name, &newer.ids_by_name, &group.name);
+            }
+            copy_entry(&mut self.groups, &newer.groups, id);
+            copy_entry(&mut self.settings, &newer.settings, id);
+            copy_entry(&mut self.ranges, &newer.ranges, id);
         }
     }
 
     fn apply_and_note(&mut self, change: Change, log: &mut ChangeLog) {
         match &change {
             Change::Shard(Shard { id: Some(id), .. }) | Change::RemovedShard(id) => {
-                log.note_shard(*id)
+                log.note(Subject::Shard(*id))
             }
-            Change::Group(group) if self.differs_only_in_ranges(group) => {}
+            Change::Group(group) => self.note_group(group.id, Some(group), log),
+            Change::RemovedGroup(id) => self.note_group(*id, None, log),
+            Change::Config(_) => log.note(Subject::Config),
             _ => log.note_other(),
         }
         self.apply(change);
     }
 
-    fn differs_only_in_ranges(&self, group: &Group) -> bool {
+    /// Notes that the group `id` is about to become `new`, or to be removed.
+    fn note_group(&self, id: u32, new: Option<&Group>, log: &mut ChangeLog) {
+        let old = self.groups.get(&id);
         let without_ranges = |group: &Group| Group {
             ranges: Vec::new(),
             ..group.clone()
         };
-        self.groups.get(&group.id).map(without_ranges) == Some(without_ranges(group))
+        if old.map(without_ranges) == new.map(without_ranges) {
+            return log.note(Subject::Ranges(id));
+        }
+        log.note(Subject::Group(id));
+        let shape = |group: &Group| (group.policy, group.mode, group.shards);
+        if old.map(shape) == new.map(shape) {
+            return;
+        }
+        let counts = old.into_iter().chain(new).map(|group| group.shards);
+        let shards = match counts.max().unwrap_or(0) {
+            0 => Vec::from_iter(self.lineages.keys().copied()),
+            count => Vec::from_iter((0..count).map(|number| ShardId { group: id, number })),
+        };
+        for shard in shards {
+            if shard.group == id && self.shards.contains_key(&shard) {
+                log.note(Subject::Shard(shard));
+            }
+        }
     }
 
     fn apply(&mut self, change: Change) {
@@ -214,6 +257,18 @@ impl Layout {
             Change::Config(config) => drop(self.configs.insert(config.node, config)),
         }
     }
+}
+
+/// Gives `key` the value that it has in `source`, or none.
+fn copy_entry<K: Clone + Eq + Hash, V: Clone>(
+    target: &mut HashMap<K, V>,
+    source: &HashMap<K, V>,
+    key: &K,
+) {
+    match source.get(key) {
+        Some(value) => target.insert(key.clone(), value.clone()),
+        None => target.remove(key),
+    };
 }
 
 /// The shard of a key, below `shards`; `None` if `shards` is 0. Matches the center's `LocateKey`: jump consistent

@@ -126,6 +126,14 @@ impl ClusterView {
         changes.excerpt(&layout, since)
     }
 
+    /// Like [`ClusterView::excerpt`], but brings an `earlier` copy from this view or a clone up to date. Only the
+    /// shards and groups that have changed are copied then, unless a broker has changed, or very much else.
+    pub fn next_excerpt(&self, earlier: Option<Excerpt>) -> Excerpt {
+        let layout = self.layout();
+        let changes = self.changes.lock();
+        changes.next_excerpt(&layout, earlier)
+    }
+
     /// Waits for a change since the last call and returns the current layout.
     ///
     /// # Errors

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use conventions::detail::LostGroup;
-use placement_client::cluster::Layout;
+use placement_client::cluster::{Layout, is_assignment_group};
 
 use crate::Error;
 use crate::cause::{HiddenData, Unavailable};
@@ -56,8 +56,14 @@ impl KnownGroups {
         Some(&self.groups.get(&id)?.name)
     }
 
-    /// Takes the groups of a layout. Returns whether that has changed anything.
-    pub(crate) fn update(&mut self, layout: &Layout) -> bool {
+    /// Whether `layout` or the last one is of a center that has been restored.
+    pub(crate) fn follows_restore(&self, layout: &Layout) -> bool {
+        self.era > 0 || (layout.revision >> RESTORE_BITS) > 0
+    }
+
+    /// Takes the `changed` groups of a layout, or else all, as a layout that [follows a
+    /// restore](KnownGroups::follows_restore) needs. Returns whether that has changed anything.
+    pub(crate) fn update(&mut self, layout: &Layout, changed: Option<&[u32]>) -> bool {
         let era = layout.revision >> RESTORE_BITS;
         let gap = layout.revision.abs_diff(self.revision);
         let is_restored = self.era != era || (self.revision > 0 && gap >= RESTORE_GAP);
@@ -66,21 +72,27 @@ impl KnownGroups {
             self.era = era;
             self.revision = if era > 0 { layout.revision } else { 0 };
         }
-        self.groups.retain(|id, known| {
+        let ids = match changed {
+            Some(ids) => ids.to_vec(),
+            None => Vec::from_iter(self.groups.keys().chain(layout.groups.keys()).copied()),
+        };
+        for id in &ids {
+            let Some(known) = self.groups.get_mut(id) else {
+                continue;
+            };
             let listed = layout.groups.get(id);
             let is_whole = listed.is_some_and(|group| group.shards >= known.shards);
             let is_lost = !is_whole && (known.is_lost || is_restored);
             let stays = is_lost
                 || listed.is_some_and(|group| group.shards == known.shards && !known.is_lost);
             known.is_lost = is_lost;
-            has_changed |= !stays;
-            stays
-        });
-        for group in layout
-            .groups
-            .values()
-            .filter(|group| !placement_client::cluster::is_assignment_group(group))
-        {
+            if !stays {
+                self.groups.remove(id);
+                has_changed = true;
+            }
+        }
+        let listed = ids.iter().filter_map(|id| layout.groups.get(id));
+        for group in listed.filter(|group| !is_assignment_group(group)) {
             self.groups.entry(group.id).or_insert_with(|| {
                 has_changed = true;
                 KnownGroup {
@@ -172,7 +184,7 @@ mod tests {
                     },
                 );
             }
-            assert!(known.update(&layout) && !known.update(&layout));
+            assert!(known.update(&layout, None) && !known.update(&layout, None));
             assert_eq!(
                 Vec::from_iter(known.lost().map(|group| (group.id, group.shards))),
                 lost

@@ -2,11 +2,11 @@
 //!
 //! A restore of the center can bring back an older value of either, which must delete nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use conventions::compaction::{COMPACTION, MAX_LAG, MIN_LAG, lag_ms};
 use conventions::retention::{Limit, RETENTION};
-use placement_client::cluster::Layout;
+use placement_client::cluster::{GroupSettings, Layout};
 
 use super::known_groups::KnownGroups;
 use crate::core::condition::Warning;
@@ -70,29 +70,73 @@ impl RetentionSetting {
 }
 
 impl Settings {
-    /// Takes the settings of a layout. Returns a warning if one of the center's values is ignored.
-    pub(crate) fn update(&mut self, layout: &Layout) -> Option<Warning> {
+    /// Takes the settings that a layout has for the `changed` groups, or else for all. Returns the groups whose values
+    /// have changed here.
+    pub(crate) fn update(&mut self, layout: &Layout, changed: Option<&[u32]>) -> Vec<u32> {
         if layout.revision == 0 {
-            return None;
+            return Vec::new();
         }
         self.keeps_batches
             .retain(|node, _| layout.nodes.contains_key(node));
         self.compacts
             .retain(|node, _| layout.nodes.contains_key(node));
+        let mut ids = BTreeSet::<u32>::new();
+        if let Some(changed) = changed {
+            ids.extend(changed);
+        } else {
+            ids.extend(layout.settings.keys().chain(self.greatest_lags.keys()));
+            for values in [&self.groups, &self.compactions, &self.least_lags] {
+                ids.extend(values.keys());
+            }
+        }
+        let mut reconfigured = Vec::new();
+        for id in ids {
+            let before = self.values_of(id);
+            self.update_group(id, layout.settings.get(&id));
+            if self.values_of(id) != before {
+                reconfigured.push(id);
+            }
+        }
+        reconfigured
+    }
+
+    fn values_of(&self, id: u32) -> ([Option<RetentionSetting>; 3], Option<String>) {
+        let maps = [&self.groups, &self.compactions, &self.least_lags];
+        let values = maps.map(|values| values.get(&id).cloned());
+        (values, self.greatest_lags.get(&id).cloned())
+    }
+
+    /// Takes the center's settings of one group, if it has any.
+    fn update_group(&mut self, id: u32, settings: Option<&GroupSettings>) {
+        let mut least = self.least_lags.remove(&id).unwrap_or_default();
+        self.greatest_lags.remove(&id);
+        let Some(settings) = settings else {
+            self.groups.remove(&id);
+            self.compactions.remove(&id);
+            return;
+        };
         for (name, values) in [
             (RETENTION, &mut self.groups),
             (COMPACTION, &mut self.compactions),
         ] {
-            values.retain(|id, _| layout.settings.contains_key(id));
-            for (id, settings) in &layout.settings {
-                let value = settings.values.get(name).map_or("", String::as_str);
-                values
-                    .entry(*id)
-                    .or_default()
-                    .offer(value, settings.version, may_delete_more);
-            }
+            let value = settings.values.get(name).map_or("", String::as_str);
+            values
+                .entry(id)
+                .or_default()
+                .offer(value, settings.version, may_delete_more);
         }
-        self.update_lags(layout);
+        if let Some(value) = settings.values.get(MAX_LAG) {
+            self.greatest_lags.insert(id, value.clone());
+        }
+        let value = settings.values.get(MIN_LAG).map_or("", String::as_str);
+        least.offer(value, settings.version, is_shorter_lag);
+        if !least.value.is_empty() {
+            self.least_lags.insert(id, least);
+        }
+    }
+
+    /// The warning that one of the center's values for a group of `layout` is ignored, if one is.
+    pub(crate) fn warning(&self, layout: &Layout) -> Option<Warning> {
         let retention = self.groups.iter().find_map(|(id, setting)| {
             Some(Warning::OutdatedRetention {
                 outdated: setting.outdated.clone()?,
@@ -114,22 +158,6 @@ impl Settings {
             })
         });
         retention.or(compaction).or(lag)
-    }
-
-    fn update_lags(&mut self, layout: &Layout) {
-        let mut earlier = std::mem::take(&mut self.least_lags);
-        self.greatest_lags.clear();
-        for (id, settings) in &layout.settings {
-            if let Some(value) = settings.values.get(MAX_LAG) {
-                self.greatest_lags.insert(*id, value.clone());
-            }
-            let mut least = earlier.remove(id).unwrap_or_default();
-            let value = settings.values.get(MIN_LAG).map_or("", String::as_str);
-            least.offer(value, settings.version, is_shorter_lag);
-            if !least.value.is_empty() {
-                self.least_lags.insert(*id, least);
-            }
-        }
     }
 
     /// The value that this broker applies to a group in place of the center's outdated one, if any.
@@ -230,24 +258,23 @@ mod tests {
 
     #[test]
     fn broker_that_joins_after_a_restore_takes_the_least_lag_of_its_leader() {
-        let layout = |lag: Option<&str>, version: u64| {
-            let mut layout = Layout::default();
-            let settings = layout.settings.entry(7).or_default();
+        let settings = |lag: Option<&str>, version: u64| {
+            let mut settings = GroupSettings::default();
             settings.version = version;
             let values = lag.map(|lag| (MIN_LAG.to_owned(), lag.to_owned()));
             settings.values.extend(values);
-            layout
+            settings
         };
         for restored in [None, Some("1s")] {
             let (mut leader, mut joiner) = (Settings::default(), Settings::default());
-            leader.update_lags(&layout(Some("1h"), 20));
-            leader.update_lags(&layout(restored, 10));
-            joiner.update_lags(&layout(restored, 10));
+            leader.update_group(7, Some(&settings(Some("1h"), 20)));
+            leader.update_group(7, Some(&settings(restored, 10)));
+            joiner.update_group(7, Some(&settings(restored, 10)));
             assert_eq!(joiner.least_lag(7), restored);
 
             let leaders = leader.override_of(Setting::LeastLag, 7).unwrap();
             assert!(joiner.adopt_override(Setting::LeastLag, 7, *leaders));
-            joiner.update_lags(&layout(restored, 30));
+            joiner.update_group(7, Some(&settings(restored, 30)));
             assert_eq!(joiner.least_lag(7), Some("1h"));
         }
     }

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use placement_client::cluster::Layout;
+use placement_client::cluster::{Group, Layout};
 
+use super::center::GROUP;
+use super::cleaner::core_of;
+use super::world::{SHARDS, World};
 use crate::ShardId;
 use crate::core::replica::Replica;
 use crate::core::{Core, key};
@@ -27,7 +30,7 @@ pub(super) fn apply_difference(core: &mut Core, old: &Layout, new: &Layout) {
     let mut excerpt = new.clone();
     excerpt.shards.retain(|id, _| has_changed(id));
     excerpt.lineages.retain(|id, _| has_changed(id));
-    core.apply_excerpt(&excerpt, Some(&changed));
+    core.apply_excerpt(&excerpt, Some(&changed), &[]);
 
     assert_eq!(core.followed, core.leaders());
     let followers = core
@@ -42,4 +45,35 @@ pub(super) fn apply_difference(core: &mut Core, old: &Layout, new: &Layout) {
         let is_copied = replica.is_assigned() && !replica.assignment.shard.learners.is_empty();
         assert_eq!(core.context.copy_rate.shards.contains(key), is_copied);
     }
+}
+
+#[test]
+fn settings_and_names_of_changed_groups_are_taken_without_any_shard() {
+    const NEW: u32 = 77;
+    let mut world = World::new(0);
+    world.begin(2, Some("1h")).unwrap();
+    world.run(1_000).unwrap();
+    world.change_setting("retention", Some("2h"));
+    let mut excerpt = world.center.layout(1);
+    excerpt.shards.clear();
+    let new = Group {
+        id: NEW,
+        name: "new".to_owned(),
+        shards: 1,
+        ..Group::default()
+    };
+    excerpt.groups.insert(NEW, new);
+
+    let core = core_of(&mut world, 1);
+    core.apply_excerpt(&excerpt, Some(&[]), &[GROUP.0, NEW]);
+    assert_eq!(core.settings.known_groups.name(NEW), Some("new"));
+    for number in 0..SHARDS {
+        let replica = &core.replicas[&(GROUP.0, number)];
+        let age_ms = replica.log.retention().and_then(|limit| limit.age_ms);
+        assert!(replica.is_assigned() && age_ms == Some(7_200_000));
+    }
+
+    excerpt.groups.remove(&NEW);
+    core.apply_excerpt(&excerpt, Some(&[]), &[NEW]);
+    assert_eq!(core.settings.known_groups.name(NEW), None);
 }

@@ -50,8 +50,9 @@ impl Journal {
         let _ = self.lines.try_send((level, line));
     }
 
-    pub(crate) fn learn_names(&mut self, layout: &Layout) {
-        for group in layout.groups.values() {
+    /// Takes the names of the groups with these `ids`, which include all that are new.
+    pub(crate) fn learn_names(&mut self, layout: &Layout, ids: &[u32]) {
+        for group in ids.iter().filter_map(|id| layout.groups.get(id)) {
             self.names
                 .entry(group.id)
                 .or_insert_with(|| group.name.clone());
@@ -61,7 +62,9 @@ impl Journal {
     /// Drops the names of the groups that `layout` lacks. Call it after the events of that layout, which need the
     /// names.
     pub(crate) fn forget_deleted(&mut self, layout: &Layout) {
-        self.names.retain(|id, _| layout.groups.contains_key(id));
+        if self.names.len() > layout.groups.len() {
+            self.names.retain(|id, _| layout.groups.contains_key(id));
+        }
     }
 
     pub(crate) fn write(&mut self, level: Level, ShardId { group, number }: ShardId, text: &str) {

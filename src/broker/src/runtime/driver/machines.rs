@@ -78,14 +78,13 @@ impl Tasks {
         self.by_shard.retain(|_, task| !task.is_finished());
         self.group_threads
             .retain(|_, threads| Arc::strong_count(threads) > 1);
-        let bound = |name| Binding::find(&self.bindings, name);
-        let by_group: HashMap<_, _> = layout
-            .groups
-            .iter()
-            .filter_map(|(id, group)| Some((*id, bound(&group.name)?)))
-            .collect();
+        let mut by_group: HashMap<u32, Option<&Binding>> = HashMap::new();
         for &shard in layout.shards.keys() {
-            if let Some(binding) = by_group.get(&shard.group)
+            let bound = *by_group.entry(shard.group).or_insert_with(|| {
+                let group = layout.groups.get(&shard.group)?;
+                Binding::find(&self.bindings, &group.name)
+            });
+            if let Some(binding) = bound
                 && driver.with(|state| state.core.attach_machine(shard))
             {
                 let group_threads = self

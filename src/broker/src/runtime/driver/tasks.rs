@@ -119,23 +119,23 @@ impl Driver {
     async fn apply_layouts(self: Arc<Self>, mut on_layout: OnLayout) {
         let mut machines = machines::Tasks::new(self.machines.clone());
         let mut view = self.view.clone();
-        let mut version = None;
+        let mut earlier = None;
         while tokio::select! {
             changed = view.changed() => changed.is_ok(),
             () = self.has_new_upstreams.notified() => true,
         } {
             let began = Instant::now();
             // The excerpt is a copy, because the log may block, and the application's tasks need the view's lock.
-            let excerpt = view.excerpt(version);
+            let excerpt = view.next_excerpt(earlier.take());
             let layout = &excerpt.layout;
             // A member of the center that lags shows a state from before this broker's registration.
             if layout.revision < self.session.member().epoch {
                 continue;
             }
-            version = Some(excerpt.version);
             let leaders = self.with(|state| {
-                state.journal.learn_names(layout);
-                state.core.apply_excerpt(layout, excerpt.changed.as_deref());
+                let (shards, groups) = (excerpt.changed.as_deref(), &excerpt.changed_groups);
+                state.journal.learn_names(layout, groups);
+                state.core.apply_excerpt(layout, shards, groups);
                 state.revision = layout.revision;
                 state.config_version = layout.config_version();
                 if !state.core.crashed_peers().is_empty() || !state.core.silent_peers().is_empty() {
@@ -148,6 +148,7 @@ impl Driver {
             self.with(|state| state.journal.forget_deleted(layout));
             on_layout(layout, &leaders);
             self.layout_revision.send_replace(layout.revision);
+            earlier = Some(excerpt.without_shards());
             sleep((LAYOUT_PAUSE_FACTOR * began.elapsed()).min(LAYOUT_PAUSE_MAX)).await;
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use network::backoff::Backoff;
-use placement_client::cluster::{NewGroup, is_assignment_group};
+use placement_client::cluster::{Excerpt, IsrMember, NewGroup, is_assignment_group};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -68,6 +68,7 @@ pub(super) async fn follow_leaderships(broker: Broker, task: LeaderTask) -> Resu
     let mut tasks = JoinSet::new();
     let mut running: HashMap<Leadership, AbortHandle> = HashMap::new();
     let mut was_serving = false;
+    let (mut led, mut earlier) = (HashMap::new(), None);
     loop {
         let changed = timeout(CHECK_INTERVAL, view.changed()).await;
         let changed = changed.ok().map(|layout| layout.map(drop)).transpose();
@@ -77,11 +78,12 @@ pub(super) async fn follow_leaderships(broker: Broker, task: LeaderTask) -> Resu
             continue;
         }
         let began = Instant::now();
-        let mut held = HashSet::new();
+        let excerpt = view.next_excerpt(earlier.take());
+        task.update_leaderships(&mut led, &excerpt, broker.0.member);
+        earlier = Some(excerpt.without_shards());
+        let mut held: HashSet<Leadership> = HashSet::new();
         if is_serving {
-            let led = broker.leaderships().into_iter();
-            let matching = led.filter(|(name, _)| (task.matches)(name));
-            held.extend(matching.flat_map(|(_, leaderships)| leaderships));
+            held.extend(led.values());
         }
         running
             .extract_if(|leadership, _| !held.contains(leadership))
@@ -132,23 +134,33 @@ async fn lead(broker: Broker, shard: ShardId, start: Start) {
     }
 }
 
-impl Broker {
-    /// The shards with logs that the view has this registration lead, by the name of their group.
-    fn leaderships(&self) -> Vec<(String, Vec<Leadership>)> {
-        let (layout, me) = (self.0.view.layout(), self.0.member);
-        let mut by_group: HashMap<u32, Vec<Leadership>> = HashMap::new();
+impl LeaderTask {
+    /// Brings `led` up to date: the shards with logs that the registration `me` leads in the groups of this task.
+    fn update_leaderships(
+        &self,
+        led: &mut HashMap<ShardId, Leadership>,
+        excerpt: &Excerpt,
+        me: IsrMember,
+    ) {
+        if excerpt.changed.is_none() {
+            led.clear();
+        }
+        for shard in excerpt.changed.iter().flatten() {
+            led.remove(shard);
+        }
+        let layout = &excerpt.layout;
         for (&shard, known) in &layout.shards {
-            if (known.leader, known.leader_node_epoch) == (me.node, me.epoch) {
-                by_group.entry(shard.group).or_default().push(Leadership {
+            if (known.leader, known.leader_node_epoch) == (me.node, me.epoch)
+                && let Some(group) = layout.groups.get(&shard.group)
+                && !is_assignment_group(group)
+                && (self.matches)(&group.name)
+            {
+                let leadership = Leadership {
                     shard,
                     leader_epoch: known.leader_epoch,
-                });
+                };
+                led.insert(shard, leadership);
             }
         }
-        let named = by_group.into_iter().filter_map(|(id, leaderships)| {
-            let group = layout.groups.get(&id)?;
-            (!is_assignment_group(group)).then(|| (group.name.clone(), leaderships))
-        });
-        named.collect()
     }
 }
