@@ -4,7 +4,7 @@
 mod queue;
 mod trend;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::event::Event;
 use super::key::Key;
 use super::message::GapSupport;
 use super::node::disks::DefaultLag;
-use super::replica::Replica;
+use super::replica::{Replica, Replicas};
 use super::shard::log::{Goal, ReplicaLog};
 use crate::cause::CompactionFault;
 use crate::compaction::{Next, OpenScratch, Pass};
@@ -129,7 +129,7 @@ fn ready_goal(replica: &Replica, context: &Context) -> Option<Goal> {
 }
 
 impl Cleaner {
-    pub(super) fn tick(&mut self, replicas: &mut BTreeMap<Key, Replica>, context: &mut Context) {
+    pub(super) fn tick(&mut self, replicas: &mut Replicas, context: &mut Context) {
         if let Some(running) = &mut self.running {
             if context.now_ms >= running.advanced_ms + STUCK_MS {
                 self.end(End::Failed(CompactionFault::Hangs), replicas, context);
@@ -139,7 +139,7 @@ impl Cleaner {
         }
         if context.gap_support() == GapSupport::Compacts {
             let running = self.running.as_ref().map(|running| running.shard);
-            for (shard, replica) in replicas.iter() {
+            for (shard, replica) in replicas.awake() {
                 if running != Some(*shard) && ready_goal(replica, context).is_some() {
                     self.due.push(*shard);
                 }
@@ -155,15 +155,14 @@ impl Cleaner {
     }
 
     /// Measures the [backlog](trend). If that grows, one replica reports it: the in-sync one with the largest part.
-    pub(super) fn watch_backlog(
-        &mut self,
-        replicas: &mut BTreeMap<Key, Replica>,
-        context: &Context,
-    ) {
+    pub(super) fn watch_backlog(&mut self, replicas: &mut Replicas, context: &Context) {
         let (mut total_bytes, mut wait_ms, mut largest) = (0, 0, None);
-        for (shard, replica) in replicas.iter_mut() {
-            replica.log.compaction.is_outgrowing = false;
+        let mut reporting = Vec::new();
+        for (shard, replica) in replicas.iter() {
             let log = &replica.log;
+            if log.compaction.is_outgrowing {
+                reporting.push(*shard);
+            }
             // A replica that is still catching up cannot be cleaned yet.
             let target = log.compaction.target;
             if !replica.is_assigned() || target.is_none_or(|target| target > log.committed()) {
@@ -178,6 +177,11 @@ impl Cleaner {
                 largest = Some((bytes, *shard)).max(largest);
             }
         }
+        for shard in reporting {
+            if let Some(replica) = replicas.get_mut(&shard) {
+                replica.log.compaction.is_outgrowing = false;
+            }
+        }
         if self.trend.record(context.now_ms, total_bytes, wait_ms)
             && let Some(replica) = largest.and_then(|(_, shard)| replicas.get_mut(&shard))
         {
@@ -186,7 +190,7 @@ impl Cleaner {
     }
 
     /// Begins the next pass that is due, unless one is running.
-    fn begin(&mut self, replicas: &mut BTreeMap<Key, Replica>, context: &mut Context) {
+    fn begin(&mut self, replicas: &mut Replicas, context: &mut Context) {
         if self.running.is_some() || self.busy.len() >= STUCK_JOBS_MAX {
             return;
         }
@@ -224,7 +228,7 @@ impl Cleaner {
         &mut self,
         mut pass: Box<Pass>,
         outcome: Option<Outcome>,
-        replicas: &mut BTreeMap<Key, Replica>,
+        replicas: &mut Replicas,
         context: &mut Context,
     ) {
         let Some(running) = &mut self.running else {
@@ -259,7 +263,7 @@ impl Cleaner {
         }
     }
 
-    fn end(&mut self, end: End, replicas: &mut BTreeMap<Key, Replica>, context: &mut Context) {
+    fn end(&mut self, end: End, replicas: &mut Replicas, context: &mut Context) {
         let Some(running) = self.running.take() else {
             return;
         };
@@ -395,6 +399,9 @@ impl Core {
 
     /// Divides that part among the replicas to which the default lag applies.
     pub(super) fn share_disk(&mut self) {
+        if self.context.disks.default_lag.is_none() {
+            return;
+        }
         let replicas = self.replicas.values().filter(|replica| {
             let compaction = &replica.log.compaction;
             replica.is_assigned()

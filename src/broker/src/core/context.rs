@@ -234,6 +234,13 @@ impl Context {
         self.silences.presence(node)
     }
 
+    /// Whether even the leaders of idle shards may have to act, because a peer has crashed, is silent or is slow.
+    pub(crate) fn concerns_all_leaders(&self) -> bool {
+        self.crashes.crashed_members().next().is_some()
+            || self.silences.silent().next().is_some()
+            || self.contacts.slow(self.now_ms).next().is_some()
+    }
+
     pub(crate) fn peer(&self, node: u32) -> Peer {
         self.peers.get(&node).copied().unwrap_or_default()
     }

@@ -1,13 +1,13 @@
 //! How the core takes up a layout. A change of a few shards or groups costs the same however many replicas there are,
 //! unless one of them loses a peer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use placement_client::cluster::{IsrMember, Layout, Policy, is_assignment_group};
 
 use super::Core;
 use super::context::Peer;
-use super::key::{Key, key};
+use super::key::key;
 use super::replica::Replica;
 use crate::ShardId;
 
@@ -49,11 +49,10 @@ impl Core {
         for &id in layout.shards.keys() {
             if policy(layout, id).is_some() {
                 self.replicas
-                    .entry(key(id))
-                    .or_insert_with(|| Replica::open(id, context));
+                    .get_or_open(key(id), || Replica::open(id, context));
             }
         }
-        let update = |replica: &mut Replica| {
+        let mut update = |replica: &mut Replica| {
             let id = replica.log.id();
             match layout.shards.get(&id).zip(policy(layout, id)) {
                 Some((shard, policy)) => {
@@ -63,7 +62,16 @@ impl Core {
                 None => replica.unassign(context),
             }
         };
-        visit(&mut self.replicas, changed, update);
+        match changed {
+            None => self.replicas.values_mut().for_each(update),
+            Some(ids) => {
+                for id in ids {
+                    if let Some(replica) = self.replicas.get_mut(&key(*id)) {
+                        update(replica);
+                    }
+                }
+            }
+        }
         context.revision = layout.revision;
         let has_lost_peers = std::mem::take(&mut context.has_lost_peers);
         if changed.is_some() {
@@ -109,7 +117,11 @@ impl Core {
             self.followed.clear();
             context.copy_rate.shards.clear();
         }
-        visit(&mut self.replicas, changed, |replica| {
+        let replicas = match changed {
+            None => Vec::from_iter(self.replicas.values()),
+            Some(ids) => Vec::from_iter(ids.iter().filter_map(|id| self.replicas.get(&key(*id)))),
+        };
+        for replica in replicas {
             let progress = replica
                 .leader()
                 .into_iter()
@@ -123,7 +135,7 @@ impl Core {
             if replica.is_assigned() && !replica.assignment.shard.learners.is_empty() {
                 context.copy_rate.shards.insert(key(replica.log.id()));
             }
-        });
+        }
         followers.retain(|node| context.peer(*node).is_live);
         context.contacts.set_followers(followers);
         neighbors.remove(&context.me.node);
@@ -133,19 +145,5 @@ impl Core {
             Some(IsrMember { node, epoch })
         });
         context.silences.set_neighbors(members);
-    }
-}
-
-/// Visits the replicas of the shards `ids`, or else all replicas.
-fn visit(
-    replicas: &mut BTreeMap<Key, Replica>,
-    ids: Option<&[ShardId]>,
-    mut call: impl FnMut(&mut Replica),
-) {
-    let Some(ids) = ids else {
-        return replicas.values_mut().for_each(call);
-    };
-    for id in ids {
-        replicas.entry(key(*id)).and_modify(&mut call);
     }
 }

@@ -58,7 +58,7 @@ mod syncs;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use placement_client::cluster::IsrMember;
@@ -90,15 +90,15 @@ use assertions::CHECKS_BOOKKEEPING;
 use cleaner::Cleaner;
 use condition::Warning;
 use context::{Context, LagPolicy};
-use key::{Key, key};
+use key::key;
 use leader::VERIFY_BYTES;
-use replica::Replica;
+use replica::{Replica, Replicas};
 use scrubber::Scrubber;
 use timing::SCAN_MS;
 
 /// The replicas of one registration of a broker.
 pub struct Core {
-    replicas: BTreeMap<Key, Replica>,
+    replicas: Replicas,
     context: Context,
     scrubber: Scrubber,
     cleaner: Cleaner,
@@ -127,13 +127,11 @@ impl Core {
             .filter_map(floor_for)
             .map(key)
             .collect();
-        let mut replicas = BTreeMap::new();
+        let mut replicas = Replicas::default();
         for id in stored {
             let floored = floor_for(id);
             let own = floored.or(staged_for(id)).unwrap_or(id);
-            let replica = replicas
-                .entry(key(own))
-                .or_insert_with(|| Replica::open(own, &mut context));
+            let replica = replicas.get_or_open(key(own), || Replica::open(own, &mut context));
             if own != id && floored.is_none() {
                 replica.log.resume_staged(&mut context);
             }
@@ -184,7 +182,7 @@ impl Core {
         self.context.copy_rate.tick_ms().unwrap_or(SCAN_MS)
     }
 
-    /// Checks all timeouts, and lets every replica do its periodic work.
+    /// Checks all timeouts, and lets the replicas do their periodic work.
     fn scan(&mut self) {
         let now_ms = self.context.now_ms;
         let elapsed_ms = now_ms - std::mem::replace(&mut self.scanned_ms, now_ms);
@@ -206,9 +204,7 @@ impl Core {
             .admission
             .tick(elapsed_ms, now_ms, &mut context.events);
         context.verify_bytes = VERIFY_BYTES;
-        for replica in self.replicas.values_mut() {
-            replica.tick(context);
-        }
+        self.replicas.tick(context);
         self.admit_waiting();
         self.scrubber.tick(&self.replicas, &mut self.context);
         self.cleaner.tick(&mut self.replicas, &mut self.context);
@@ -221,10 +217,10 @@ impl Core {
         self.share_disk();
         let context = &mut self.context;
         let confirmed_ms = context.clocks.confirmed_ms(time_ms, &context.contacts);
-        for replica in self.replicas.values_mut() {
+        self.replicas.visit_all(context, |replica, context| {
             replica.expire(time_ms, confirmed_ms, context);
             replica.plan_compaction(&self.settings, time_ms, confirmed_ms, context);
-        }
+        });
         self.cleaner.watch_backlog(&mut self.replicas, context);
     }
 

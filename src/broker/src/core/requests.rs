@@ -1,6 +1,5 @@
 //! The requests of clients. In a public call, `has_lease` says whether the broker's lease holds at this moment.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -12,13 +11,13 @@ use super::key::{Key, key};
 use super::leader::{Deletion, Leading};
 use super::node::authority::Authority;
 use super::payload::Payload;
-use super::replica::Replica;
+use super::replica::Replicas;
 use crate::cause::Unavailable;
 use crate::{Error, NewBatch, ShardId, StoredBatch};
 
 /// The leader of a shard, if it is on this broker.
 pub(super) fn leading<'a>(
-    replicas: &'a mut BTreeMap<Key, Replica>,
+    replicas: &'a mut Replicas,
     context: &'a mut Context,
     id: ShardId,
 ) -> Option<Leading<'a>> {
@@ -27,7 +26,7 @@ pub(super) fn leading<'a>(
 
 /// The leader of a shard, if it is on this broker and takes clients' requests.
 pub(super) fn serving<'a>(
-    replicas: &'a mut BTreeMap<Key, Replica>,
+    replicas: &'a mut Replicas,
     context: &'a mut Context,
     id: ShardId,
     authority: Authority,

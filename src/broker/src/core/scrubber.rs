@@ -1,12 +1,11 @@
 //! Reads all stored records again and again, so that corruption is found while other replicas are intact.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::context::Context;
 use super::key::{Key, key};
 use super::node::reads::{Fetched, Read, Reader};
-use super::replica::Replica;
+use super::replica::Replicas;
 use super::timing::SCAN_MS;
 use crate::storage::{bytes_of, end_of};
 
@@ -38,7 +37,7 @@ impl Scrubber {
     }
 
     /// Starts the next read, unless one is running or appends are waiting for the disks.
-    pub(super) fn tick(&mut self, replicas: &BTreeMap<Key, Replica>, context: &mut Context) {
+    pub(super) fn tick(&mut self, replicas: &Replicas, context: &mut Context) {
         if context.now_ms < self.next_ms
             || !context.reads.is_enabled
             || context.admission.waiting_bytes() > 0
@@ -83,7 +82,7 @@ impl Scrubber {
     pub(super) fn finish_read(
         &mut self,
         fetched: Fetched,
-        replicas: &mut BTreeMap<Key, Replica>,
+        replicas: &mut Replicas,
         context: &mut Context,
     ) {
         let next_offset = match &fetched.content {

@@ -9,7 +9,9 @@ use placement_client::broker::{CopyProgress, ShardOffsets};
 use placement_client::cluster::{Resources, ShardLogEnd, ShardState, ShardStatus};
 
 use super::Core;
+use super::assertions::CHECKS_SLEEP;
 use super::condition::{Condition, Fault, Warning};
+use super::context::Context;
 use super::key::key;
 use super::replica::Replica;
 use crate::ShardId;
@@ -46,15 +48,53 @@ impl Core {
     /// Like [`Core::status`], with the skew of this machine's clock, if the runtime has found one.
     pub(crate) fn status_with(&self, skew: Option<Skew>) -> Status {
         let context = &self.context;
-        let is_isolated = context.contacts.is_isolated();
-        let mut broker_warning = self.broker_warning().or(skew.map(Warning::WrongClock));
-        let mut status = Status::default();
+        let broker_warning = self.broker_warning().or(skew.map(Warning::WrongClock));
         let lost = self.lost_groups();
-        for replica in self
-            .replicas
-            .values()
-            .filter(|replica| replica.is_assigned())
+        // Each of these can change the condition of a sleeping replica.
+        if broker_warning.is_some()
+            || !lost.is_empty()
+            || !context.reads.stuck.is_empty()
+            || context.contacts.is_isolated()
         {
+            return self.status_of(self.replicas.values(), broker_warning, &lost);
+        }
+        let awake = self.replicas.awake().map(|(_, replica)| replica);
+        let mut status = self.status_of(awake, None, &[]);
+        for (&(group, number), leader) in self.replicas.sleeping_leaders() {
+            if leader.has_machine {
+                status.machine_groups.push(group);
+            }
+            status.shards.push(ShardStatus {
+                shard: Some(ShardId { group, number }),
+                leader_epoch: leader.epoch,
+                state: Condition::Ready.state().into(),
+                detail: Condition::Ready.detail(),
+                ..ShardStatus::default()
+            });
+        }
+        status.shards.sort_by_key(|shown| shown.shard.map(key));
+        status.machine_groups.sort_unstable();
+        status.machine_groups.dedup();
+        if CHECKS_SLEEP {
+            let whole = self.status_of(self.replicas.values(), None, &[]);
+            assert_eq!(status.shards, whole.shards);
+            assert_eq!(status.copies, whole.copies);
+            assert_eq!(status.machine_groups, whole.machine_groups);
+        }
+        status
+    }
+
+    /// The status of these `replicas` and of the `lost` groups.
+    fn status_of<'a>(
+        &self,
+        replicas: impl Iterator<Item = &'a Replica>,
+        mut broker_warning: Option<Warning>,
+        lost: &[LostGroup],
+    ) -> Status {
+        let context = &self.context;
+        let is_isolated = context.contacts.is_isolated();
+        let mut status = Status::default();
+        for replica in replicas.filter(|replica| replica.is_assigned()) {
             let group = replica.log.id().group;
             if replica.leader().is_some() && replica.has_machine() {
                 status.machine_groups.push(group);
@@ -62,7 +102,7 @@ impl Core {
             let hidden = replica.leader().and_then(|_| {
                 self.settings
                     .known_groups
-                    .hidden_by(group, replica.has_machine(), &lost)
+                    .hidden_by(group, replica.has_machine(), lost)
             });
             let needs_administrator = hidden.is_some();
             let condition = hidden.map(|hidden| Condition::Failing(Fault::GroupLost(hidden)));
@@ -105,14 +145,14 @@ impl Core {
     /// The groups that a restore of the center may have lost: those that this broker has known, and those of which it
     /// only has records.
     pub(crate) fn lost_groups(&self) -> Vec<LostGroup> {
-        if self.context.revision == 0 {
+        let known = &self.settings.known_groups;
+        if self.context.revision == 0 || !known.may_have_lost() {
             return Vec::new();
         }
-        let known = &self.settings.known_groups;
         let mut lost = BTreeMap::from_iter(known.lost().map(|group| (group.id, group)));
         let strays = self
             .replicas
-            .iter()
+            .awake()
             .filter(|(_, replica)| !replica.is_assigned() && replica.log.end() > 0);
         for (&(id, number), _) in strays.filter(|((id, _), _)| known.may_be_lost(*id)) {
             let group = lost.entry(id).or_insert(LostGroup {
@@ -182,8 +222,8 @@ impl Core {
     /// The logs of leaderless shards, for [`report_log_ends`](placement_client::broker::Broker::report_log_ends).
     pub fn leaderless(&self) -> Vec<ShardLogEnd> {
         self.replicas
-            .values()
-            .filter_map(Replica::candidacy)
+            .awake()
+            .filter_map(|(_, replica)| replica.candidacy())
             .collect()
     }
 
@@ -192,7 +232,8 @@ impl Core {
     pub fn strays(&self) -> Vec<ShardLogEnd> {
         let has_layout = !self.context.peers.is_empty();
         self.replicas
-            .values()
+            .awake()
+            .map(|(_, replica)| replica)
             .filter(|replica| has_layout && !replica.is_assigned())
             // On a full disk, the sync may need the room that only the deletion makes.
             .filter(|replica| replica.log.is_synced() || self.context.syncs.failure().is_some())
@@ -211,17 +252,19 @@ impl Core {
     pub fn take_loads(&mut self, elapsed: Duration) -> Vec<(ShardId, Resources)> {
         let seconds = elapsed.max(Duration::from_millis(1)).as_secs_f64();
         let rate = |count: u64| (count as f64 / seconds).round() as u64;
-        let take_load = |replica: &mut Replica| {
+        let mut loads = Vec::with_capacity(self.replicas.len());
+        let take_load = |replica: &mut Replica, context: &mut Context| {
             let traffic = std::mem::take(&mut replica.traffic);
             let load = Resources {
-                disk_bytes: replica.log.bytes(&self.context),
+                disk_bytes: replica.log.bytes(context),
                 bytes_in_per_second: rate(traffic.bytes_in),
                 bytes_out_per_second: rate(traffic.bytes_out),
                 requests_per_second: rate(traffic.requests),
             };
-            (replica.log.id(), load)
+            loads.push((replica.log.id(), load));
         };
-        self.replicas.values_mut().map(take_load).collect()
+        self.replicas.visit_all(&mut self.context, take_load);
+        loads
     }
 
     /// Whether an append, here or on a leader, may still be waiting for this broker.

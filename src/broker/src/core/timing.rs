@@ -1,6 +1,6 @@
 //! The intervals and speeds on which several parts of the core base their timeouts.
 
-/// How often all replicas are checked for timeouts.
+/// How often the replicas that are awake are checked for timeouts.
 pub(crate) const SCAN_MS: u64 = 100;
 /// How often a message without a response, a refused report or a failed write is repeated.
 pub(crate) const RETRY_MS: u64 = 500;

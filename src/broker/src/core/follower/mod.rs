@@ -85,6 +85,11 @@ impl Follower {
         self.leader_end > log.end()
     }
 
+    /// Whether [`Following::tick`] has nothing to do for a [settled](ReplicaLog::is_settled) log.
+    pub(crate) fn is_settled(&self, log: &ReplicaLog) -> bool {
+        self.is_matched && !log.has_unchecked_table()
+    }
+
     /// The progress of the copy; `None` unless this is a learner whose leader sends updates.
     pub(crate) fn copy_progress(
         &self,

@@ -174,6 +174,27 @@ impl Leader {
         holder.map(Progress::node)
     }
 
+    /// Whether [`Leading::tick`] has nothing to do for an open shard without learners and with a
+    /// [settled](ReplicaLog::is_settled) log, unless a probe is due or a fault
+    /// [concerns all leaders](Context::concerns_all_leaders).
+    pub(crate) fn is_settled(
+        &self,
+        assignment: &Assignment,
+        log: &ReplicaLog,
+        context: &Context,
+    ) -> bool {
+        let is_in_sync = |progress: &Progress| {
+            assignment.is_in_isr(progress.node()) && progress.is_settled(log, context)
+        };
+        !assignment.shard.recovering
+            && !assignment.has_surplus()
+            && matches!(self.verification, Verification::Unneeded)
+            && self.proposals.is_settled()
+            && self.rounds.is_settled(log.end())
+            && assignment.shard.isr.len() == 1 + self.followers.len()
+            && self.followers.iter().all(is_in_sync)
+    }
+
     /// Asserts what holds for a leader between any two calls of the core, whatever its log and its peers do.
     pub(crate) fn assert_invariants(&self) {
         assert!(self.earlier_commit_max <= self.inherited);

@@ -42,6 +42,11 @@ impl Proposals {
         };
     }
 
+    /// Whether the effect of every report is known.
+    pub(super) fn is_settled(&self) -> bool {
+        !self.is_in_flight && self.unresolved.is_empty()
+    }
+
     /// Whether a broker is a member of a proposal that the center may have accepted.
     pub(super) fn may_have_added(&self, node: u32) -> bool {
         self.proposed.contains(&node) && !mutant!(IgnoresProposal)

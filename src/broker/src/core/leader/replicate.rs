@@ -5,7 +5,7 @@ use mutants::mutant;
 use placement_client::cluster::IsrMember;
 
 use super::compaction::gist;
-use super::progress::Control;
+use super::progress::{Control, Progress};
 use super::{Leader, Leading};
 use crate::Record;
 use crate::cause::LacksBatches;
@@ -23,6 +23,25 @@ const OVERSIZED_BYTES: u64 = 3 << 20;
 /// A leader keeps a log of up to this size for a follower that is behind, although a snapshot has replaced its records.
 /// That follower would otherwise start over at each snapshot.
 const KEPT_BYTES_MAX: u64 = if cfg!(test) { 16 << 10 } else { 64 << 20 };
+
+impl Progress {
+    /// Whether the follower has the whole `log` and no fault, and would confirm a round. No time can then make
+    /// [`Leading::probe_followers`] send it anything but a probe of its broker.
+    pub(super) fn is_settled(&self, log: &ReplicaLog, context: &Context) -> bool {
+        self.matched == Some(log.end())
+            && self.is_registered(context)
+            && !self.declines_rounds()
+            && self.goal.is_none()
+            && self.control.is_none()
+            && !self.position.is_failing
+            && !self.position.is_corrupt
+            && !self.is_stale
+            && self.sent.committed >= log.committed()
+            && self.sent.start >= log.start()
+            && !self.lacks_floor(log.floor())
+            && !self.needs_compaction_probe(log, u64::MAX)
+    }
+}
 
 impl Leader {
     /// The first replica that is sent nothing, because it cannot keep the shard's batches.

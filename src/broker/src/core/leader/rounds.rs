@@ -68,6 +68,14 @@ struct Successor {
 }
 
 impl Rounds {
+    /// Whether [`Leading::tick_rounds`] has nothing to do under any authority, if all followers would confirm a round.
+    pub(super) fn is_settled(&self, log_end: u64) -> bool {
+        self.leased_end == log_end
+            && self.answers.is_empty()
+            && self.successor.is_none()
+            && !self.is_stalled
+    }
+
     /// Asserts that the answers are in the order of their rounds, and that each of those has begun. A follower that has
     /// confirmed nothing counts as being at round 0, so no answer may have that round.
     pub(super) fn assert_invariants(&self) {

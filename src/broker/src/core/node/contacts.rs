@@ -32,6 +32,16 @@ struct Contact {
     stalls: Stalls,
 }
 
+impl Contact {
+    fn is_probe_due(&self) -> bool {
+        match self.unresponsive_ms {
+            ..PROBE_ONE_MS => false,
+            PROBE_ONE_MS..PROBE_ALL_MS => !self.is_probed,
+            PROBE_ALL_MS.. => true,
+        }
+    }
+}
+
 impl Contacts {
     pub(crate) fn followers(&self) -> BTreeSet<u32> {
         self.0.keys().copied().collect()
@@ -122,16 +132,19 @@ impl Contacts {
         })
     }
 
+    /// Whether [`Contacts::take_probe`] would have a shard probe some follower.
+    pub(crate) fn is_probe_due(&self) -> bool {
+        self.0.values().any(Contact::is_probe_due)
+    }
+
     /// Returns whether the calling shard is to probe a follower. The first caller takes the single probe.
     pub(crate) fn take_probe(&mut self, node: u32) -> bool {
         let Some(contact) = self.0.get_mut(&node).filter(|_| !mutant!(IgnoresSilence)) else {
             return false;
         };
-        match contact.unresponsive_ms {
-            ..PROBE_ONE_MS => false,
-            PROBE_ONE_MS..PROBE_ALL_MS => !std::mem::replace(&mut contact.is_probed, true),
-            PROBE_ALL_MS.. => true,
-        }
+        let is_due = contact.is_probe_due();
+        contact.is_probed |= is_due;
+        is_due
     }
 
     /// The followers whose link is broken.

@@ -105,6 +105,11 @@ impl KnownGroups {
         has_changed
     }
 
+    /// Whether the center has ever been restored. No group is lost otherwise.
+    pub(crate) fn may_have_lost(&self) -> bool {
+        self.era > 0
+    }
+
     /// Whether the center has been restored, and a stored replica of this group may thus be one that it has lost.
     pub(crate) fn may_be_lost(&self, id: u32) -> bool {
         self.era > 0 && self.groups.get(&id).is_none_or(|known| known.is_lost)

@@ -145,6 +145,15 @@ impl Outboxes {
         self.of(link).queues[queue as usize].keys.insert(key(id));
     }
 
+    /// How many shards and patches wait on all links together.
+    pub(crate) fn queued(&self) -> usize {
+        let count = |outbox: &Outbox| {
+            let shards: usize = outbox.queues.iter().map(|queue| queue.keys.len()).sum();
+            shards + outbox.patches.len()
+        };
+        self.0.values().map(count).sum()
+    }
+
     /// The shard to serve next on a lane, with the records that were read from the disk for it, if any.
     pub(crate) fn pop(&mut self, link: Link, lane: Lane) -> Option<(Key, Option<Fetched>)> {
         let outbox = self.0.get_mut(&link)?;

@@ -14,7 +14,7 @@ use mutants::mutant;
 const SEALED_SCAN_MS: u64 = 1_000;
 
 impl Replica {
-    /// Does the replica's periodic work.
+    /// Does the replica's periodic work. Whatever can make some due must also keep the replica [awake](super::set).
     pub(crate) fn tick(&mut self, context: &mut Context) {
         if context.now_ms < self.rests_until_ms {
             return;

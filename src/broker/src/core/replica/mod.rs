@@ -5,12 +5,15 @@ mod compaction;
 mod handover;
 mod machine;
 mod maintenance;
+mod set;
 mod status;
 
 use mutants::mutant;
 use placement_client::cluster::{IsrMember, Lineage, Policy, Shard};
 
 pub(crate) use self::machine::Feed;
+pub(super) use self::set::Replicas;
+use self::set::Sleep;
 use super::assertions::CHECKS_OFFSETS;
 use super::context::Context;
 use super::event::Event;
@@ -37,6 +40,8 @@ pub(super) struct Replica {
     pub(super) traffic: Traffic,
     /// Scans pass over the replica until this time, unless its shard changes.
     rests_until_ms: u64,
+    /// Only [`Replicas`] changes this field, together with its index.
+    sleep: Sleep,
 }
 
 /// What a replica does in its shard.
@@ -66,6 +71,7 @@ impl Replica {
             machine: MachineSlot::default(),
             traffic: Traffic::default(),
             rests_until_ms: 0,
+            sleep: Sleep::Awake,
         }
     }
 

@@ -66,6 +66,11 @@ impl PendingAppends {
         self.appends.is_empty()
     }
 
+    /// Whether no append can time out, and no room has to be freed.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.appends.is_empty() && self.charges.is_empty()
+    }
+
     /// The size of all pending appends.
     pub(crate) fn bytes(&self) -> u64 {
         let first = self.appends.front();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use broker_log::compaction::{clip_gaps, is_gap};
 use parking_lot::Mutex;
 
-use crate::core::{Key, key};
+use crate::core::key::{Key, key};
 use crate::storage::{corrupt, end_of, numbered};
 use crate::{
     CompactionMarks, Extent, Log, ProducerTable, ReadJob, Record, Retention, ShardId, StoredBatch,

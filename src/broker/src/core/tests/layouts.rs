@@ -41,7 +41,7 @@ pub(super) fn apply_difference(core: &mut Core, old: &Layout, new: &Layout) {
     let followers = followers.map(|progress| progress.node());
     let live = BTreeSet::from_iter(followers.filter(|node| core.context.peer(*node).is_live));
     assert_eq!(core.context.contacts.followers(), live);
-    for (key, replica) in &core.replicas {
+    for (key, replica) in core.replicas.iter() {
         let is_copied = replica.is_assigned() && !replica.assignment.shard.learners.is_empty();
         assert_eq!(core.context.copy_rate.shards.contains(key), is_copied);
     }

@@ -26,6 +26,7 @@ mod restores;
 mod signals;
 mod silences;
 mod sites;
+mod sleep;
 mod snapshots;
 mod stale_logs;
 mod states;

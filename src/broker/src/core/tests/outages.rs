@@ -174,7 +174,7 @@ impl World {
     }
 
     fn note_leased_tips(&mut self, process: &Process) {
-        for (&(_, number), replica) in &process.core.replicas {
+        for (&(_, number), replica) in process.core.replicas.iter() {
             if replica.leader().is_some() {
                 let tip = self.outages.leased_tips.entry(number).or_default();
                 *tip = (*tip).max(LeasedTip {

@@ -13,7 +13,7 @@ use super::center::{CLUSTER, GROUP, node_key};
 use super::disk::{Disk, Stored};
 use super::signals::Signal;
 use super::world::{BROKERS, LOAD, World};
-use crate::core::Key;
+use crate::core::key::Key;
 
 const RACKS: [&[u32]; 3] = [&[1, 4], &[2, 5], &[3]];
 const OUTAGES: usize = 3;

@@ -382,6 +382,7 @@ impl World {
         self.serve_versions(process)?;
         process.core.context.lag_ms = self.pressure.lag_ms.unwrap_or(LAG_MS);
         self.press(process)?;
+        super::sleep::wake_corrupt_replicas(&mut process.core);
         process.core.tick(now - process.started_ms);
         process.reference.tick(now - process.started_ms);
         if !mutant!(TrustsOwnClock) {
@@ -446,6 +447,13 @@ impl World {
         if let Some(step) = process.core.take_cleaning() {
             process.inbox.insert(self.arrival(0), Input::Cleaning(step));
         }
+        self.handle_events(process, now)?;
+        self.step_compaction(process)?;
+        self.step_states(process)
+    }
+
+    fn handle_events(&mut self, process: &mut Process, now: u64) -> Checked {
+        let node = process.member.node;
         for event in process.core.take_events() {
             self.digest.add(now, node, &event);
             match event {
@@ -491,8 +499,7 @@ impl World {
                 _ => {}
             }
         }
-        self.step_compaction(process)?;
-        self.step_states(process)
+        Ok(())
     }
 
     pub(super) fn start_read(&mut self, process: &mut Process, read: Read) {

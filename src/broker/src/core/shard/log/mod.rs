@@ -189,6 +189,23 @@ impl ReplicaLog {
         self.failure.is_some()
     }
 
+    /// Whether all records are committed, and no retry, repair, installation, pass or sync of the commit offset is to
+    /// come.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.committed == self.tip.end
+            && self.commit_sync_ms.is_none()
+            && self.failure.is_none()
+            && self.repair.is_none()
+            && self.staged.is_none()
+            && self.compaction.due_since_ms.is_none()
+            && self.due_goal().is_none()
+    }
+
+    /// Whether [`ReplicaLog::check_producer_table`] has yet to run.
+    pub(crate) fn has_unchecked_table(&self) -> bool {
+        self.has_unchecked_table
+    }
+
     /// The size of the log in the storage, with the records that are staged to replace it.
     pub(crate) fn bytes(&self, context: &Context) -> u64 {
         context.storage.extent(self.id).bytes + self.staged_bytes(context)
