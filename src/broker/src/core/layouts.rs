@@ -35,6 +35,7 @@ impl Core {
         // After a restore, what this broker knows of a group can also change without the group.
         let is_partial = changed.is_some() && !self.settings.known_groups.follows_restore(layout);
         let groups = is_partial.then_some(changed_groups);
+        self.settings_version += 1;
         let reconfigured = self.settings.update(layout, groups);
         self.settings_warning = self.settings.warning(layout);
         self.has_new_groups |=

@@ -140,10 +140,12 @@ impl Core {
         if to != self.context.me {
             return;
         }
-        self.settings.keeps_batches.insert(from.node, keeps_batches);
-        self.settings
-            .compacts
-            .insert(from.node, gap_support == GapSupport::Compacts);
+        let compacts = gap_support == GapSupport::Compacts;
+        let known = [
+            self.settings.keeps_batches.insert(from.node, keeps_batches),
+            self.settings.compacts.insert(from.node, compacts),
+        ];
+        self.settings_version += u64::from(known != [Some(keeps_batches), Some(compacts)]);
         self.context.crashes.record_message(from, always_confirms);
         if let Some(pause_ms) = self.context.silences.record_message(from, is_deaf) {
             self.context.record_stall(from.node, pause_ms);
@@ -250,6 +252,7 @@ impl Core {
             && self.replicas.contains_key(&key(shard))
             && self.settings.adopt_override(setting, group, *value)
         {
+            self.settings_version += 1;
             self.configure_group(group);
         }
     }

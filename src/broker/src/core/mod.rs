@@ -108,6 +108,8 @@ pub struct Core {
     probe_error: Option<String>,
     /// The settings that the runtime stores, and restores after a restart.
     pub(crate) settings: Settings,
+    /// Rises whenever `settings` may have changed.
+    pub(crate) settings_version: u64,
     /// Whether the known groups have changed since the runtime last cleared this.
     pub(crate) has_new_groups: bool,
     /// Set while a value in the center's settings is ignored.
@@ -144,6 +146,7 @@ impl Core {
             scanned_ms: 0,
             probe_error: None,
             settings: Settings::default(),
+            settings_version: 0,
             has_new_groups: false,
             settings_warning: None,
             followed: BTreeSet::new(),

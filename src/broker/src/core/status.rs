@@ -169,6 +169,7 @@ impl Core {
     /// Stops counting a group as lost, because the center has deleted it.
     pub(crate) fn forget_group(&mut self, id: u32) {
         self.settings.known_groups.forget(id);
+        self.settings_version += 1;
         self.has_new_groups = true;
     }
 

@@ -65,7 +65,9 @@ fn settings_and_names_of_changed_groups_are_taken_without_any_shard() {
     excerpt.groups.insert(NEW, new);
 
     let core = core_of(&mut world, 1);
+    let version = core.settings_version;
     core.apply_excerpt(&excerpt, Some(&[]), &[GROUP.0, NEW]);
+    assert!(core.settings_version > version);
     assert_eq!(core.settings.known_groups.name(NEW), Some("new"));
     for number in 0..SHARDS {
         let replica = &core.replicas[&(GROUP.0, number)];

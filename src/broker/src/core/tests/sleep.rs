@@ -61,6 +61,17 @@ fn replicas_sleep_while_they_are_idle() -> Checked {
 }
 
 #[test]
+fn probes_of_an_idle_cluster_leave_the_version_of_the_settings_alone() -> Checked {
+    let mut world = idle()?;
+    let version = core_of(&mut world, 1).settings_version;
+    let revision = world.center.state().revision();
+    world.run(3_000)?;
+    let layouts = world.center.state().revision() - revision;
+    assert!(core_of(&mut world, 1).settings_version <= version + layouts);
+    Ok(())
+}
+
+#[test]
 fn sweep_finds_corruption_of_which_a_sleeping_replica_has_not_heard() -> Checked {
     let mut world = idle()?;
     awake_after_scan(&mut world, 2);

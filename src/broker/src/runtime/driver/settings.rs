@@ -71,22 +71,30 @@ pub(crate) async fn store(
     directory: PathBuf,
     progress: Progress,
 ) -> Result<!, Error> {
-    let mut stored = Vec::new();
+    // The content of the file, and the last version of the settings that is known to have that content.
+    let (mut stored, mut stored_version) = (Vec::<u8>::new(), None::<u64>);
     loop {
         // The name of a new group is stored at once, since it may get records at once.
         let _ = timeout(INTERVAL, progress.has_new_groups.notified()).await;
-        let (revision, message) = calls
-            .call(|state| (state.revision, state.core.settings.encode_to_vec()))
+        let (revision, version, message) = calls
+            .call(move |state| {
+                let version = Some(state.core.settings_version);
+                let encode = || state.core.settings.encode_to_vec();
+                let message = (version != stored_version).then(encode);
+                (state.revision, version, message)
+            })
             .await?;
         let mut pause = None;
-        if message != stored {
-            let began = Instant::now();
-            let directory = directory.clone();
-            let writing = move || write(&directory, &message).map(|()| message);
-            stored = blocking("store the retentions", writing)
-                .await
-                .unwrap_or(stored);
-            pause = Some(PAUSE_MAX.min(began.elapsed()));
+        match message {
+            Some(message) if message != stored => {
+                let (began, directory) = (Instant::now(), directory.clone());
+                let writing = move || write(&directory, &message).map(|()| message);
+                if let Ok(written) = blocking("store the retentions", writing).await {
+                    (stored, stored_version) = (written, version);
+                }
+                pause = Some(PAUSE_MAX.min(began.elapsed()));
+            }
+            _ => stored_version = version,
         }
         progress.revision.send_replace(revision);
         if let Some(pause) = pause {
