@@ -226,7 +226,9 @@ impl Fleet {
     pub fn segments(&self, node: u64, prefix: &str) -> Result<Vec<PathBuf>> {
         let files = self.data.join(format!("{node}/logs")).read_dir()?.flatten();
         let fitting = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
-        Ok(fitting.map(|file| file.path()).collect())
+        let paths = fitting.map(|file| file.path());
+        let is_index = |path: &PathBuf| path.extension().is_some_and(|own| own == "index");
+        Ok(paths.filter(|path| !is_index(path)).collect())
     }
 
     pub fn leader(&self) -> Result<u64> {

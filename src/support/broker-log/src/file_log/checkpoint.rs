@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::Shards;
 use super::chunk::Chunk;
 use super::disk::{sync_path, warn_of_file};
+use super::index;
 use super::manifest::{self, COMPACTED_FORMAT, Manifest};
 use super::segment::SegmentFile;
 use super::shard::ShardLog;
@@ -156,8 +157,12 @@ impl Checkpoint {
         manifest.replace(&self.path, manifest::FILE)?;
         sync_path(&self.path)?;
         self.manifest.delete_other_bases(&self.path);
-        let written = self.chunks().filter(|chunk| !failed.contains(&chunk.shard));
-        written.for_each(|chunk| chunk.set_durable());
+        for chunk in self.chunks() {
+            if !failed.contains(&chunk.shard) && !chunk.is_durable() {
+                index::extend(&self.path, chunk);
+                chunk.set_durable();
+            }
+        }
         Ok(())
     }
 

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::fs;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::disk::LOG_TARGET;
+use super::index;
 use super::segment::SegmentFile;
 use crate::pool;
 
@@ -31,6 +32,12 @@ pub(super) fn delete_now(paths: impl IntoIterator<Item = PathBuf>) {
     for path in paths {
         let _ = fs::remove_file(path);
     }
+}
+
+/// Deletes a segment's file, and its index if it has one.
+pub(super) fn delete_segment(path: &Path) -> io::Result<()> {
+    delete_now(Some(index::path(path)).filter(|index| index.exists()));
+    fs::remove_file(path)
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -140,7 +147,7 @@ impl Shared {
                 continue;
             };
             let (path, began) = (file.path(&self.directory), Instant::now());
-            MutexGuard::unlocked(&mut queue, || match fs::remove_file(&path) {
+            MutexGuard::unlocked(&mut queue, || match delete_segment(&path) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
                     failed.push(file);
                     if !std::mem::replace(&mut has_warned, true) {

@@ -8,6 +8,7 @@
 //!   wal-0, wal-1         the changes since then
 //!   synced               how far those are known to be durable
 //!   GROUP-SHARD-N.log    a segment
+//!   GROUP-SHARD-N.index  where some of its records begin
 //! ```
 //!
 //! New records stay in memory until a checkpoint has appended them to their segments, in the background. Large batches
@@ -24,6 +25,7 @@ mod disk;
 mod examine;
 mod filler;
 mod gaps;
+mod index;
 mod manifest;
 mod recovery;
 mod rewrite;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use super::checkpoint::{Checkpoint, Running};
 use super::deleter::delete_now;
 use super::disk::sync_path;
+use super::index;
 use super::manifest::{self, COMPACTED_FORMAT, Manifest, WHOLE_FORMAT};
 use super::segment::{self, CORRUPT_EXTENSION, SegmentFile};
 use super::shard::ShardLog;
@@ -294,6 +295,7 @@ impl Recovery {
                 _ => delete_now([path]),
             }
         }
+        delete_now(index::orphans(&self.path)?);
         Ok(leftovers)
     }
 }

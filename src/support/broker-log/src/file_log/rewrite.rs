@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use super::chunk::Chunk;
 use super::deleter::Deleter;
 use super::disk::sync_path;
+use super::index;
 use super::sectors::is_denied;
 use super::segment::CORRUPT_EXTENSION;
 use super::segment::{Segment, first_checksum, walk};
@@ -184,6 +185,8 @@ impl Job {
         let mut before = Segment {
             end: segment.start,
             bytes: 0,
+            last_ms: 0,
+            batches_ms: None,
             ..segment.clone()
         };
         let mut records = records.into_iter();
@@ -201,7 +204,11 @@ impl Job {
                 return Err(io::Error::other("the log is closed"));
             }
             chunk.sync(&chunk.append(&self.directory)?, &self.directory)?;
+            index::extend(&self.directory, &chunk);
             (before.end, before.bytes) = (end, before.bytes + bytes);
+            for record in &chunk.records {
+                before.note_times(record);
+            }
         }
         self.written.push(segment);
         Ok(())

@@ -2,7 +2,7 @@
 //! checksum begins from the offset, so a record in the wrong place is corrupt too. The highest bit of the length
 //! marks a batch.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -14,6 +14,7 @@ use bytes::{Buf, BufMut, Bytes};
 use crc32c::crc32c_append;
 use parking_lot::Mutex;
 
+use super::index;
 use super::sectors::{is_corruption, is_denial, salvage};
 use super::window::Window;
 use crate::batch::Header;
@@ -27,7 +28,7 @@ const EXTENSION: &str = "log";
 const CHECKSUM_BYTES: usize = size_of::<u32>();
 const BATCH_BIT: u32 = 1 << 31;
 /// The distance in bytes between two positions that a [`Reader`] remembers.
-const STRIDE_BYTES: usize = 64 << 10;
+const STRIDE_BYTES: usize = index::STRIDE_BYTES as usize;
 /// About this many bytes of small records are read or written at a time.
 pub(super) const BUFFER_BYTES_MAX: usize = 256 << 10;
 /// A value of this size is written from its own buffer.
@@ -153,14 +154,15 @@ pub(super) fn first_checksum(offset: u64, record: &Record) -> u32 {
 }
 
 pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    list_with(directory, EXTENSION)
+}
+
+pub(super) fn list_with(directory: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
     let mut paths: Vec<PathBuf> = directory
         .read_dir()?
         .map(|entry| Ok(entry?.path()))
         .collect::<io::Result<_>>()?;
-    paths.retain(|path| {
-        path.extension()
-            .is_some_and(|extension| extension == EXTENSION)
-    });
+    paths.retain(|path| path.extension().is_some_and(|own| own == extension));
     Ok(paths)
 }
 
@@ -258,17 +260,32 @@ pub(super) fn find_corrupt_ranges(
     Ok((ranges, intact_bytes))
 }
 
-/// Reads segments. In place of an index on disk, the reader remembers the positions of records that it has seen, by
-/// segment number and offset.
+/// Reads segments. The reader remembers the positions of the records that it has seen, or has found in an [`index`].
 #[derive(Clone, Default)]
-pub(super) struct Reader(Arc<Mutex<BTreeMap<(u64, u64), Mark>>>);
+pub(super) struct Reader(Arc<Mutex<Positions>>);
+
+#[derive(Default)]
+struct Positions {
+    /// The positions by segment number and offset.
+    marks: BTreeMap<(u64, u64), Mark>,
+    /// The numbers of the segments whose index has been taken, or is of no use.
+    indexed: HashSet<u64>,
+}
+
+impl Positions {
+    fn make_room(&mut self) {
+        if self.marks.len() + self.indexed.len() >= POSITIONS_MAX {
+            *self = Positions::default();
+        }
+    }
+}
 
 /// The position of a record in its segment's file.
 #[derive(Clone, Copy, Default)]
-struct Mark {
-    position: u64,
+pub(super) struct Mark {
+    pub(super) position: u64,
     /// The greatest [`Record::lookup_ms`] among the segment's earlier records.
-    highest_ms: u64,
+    pub(super) highest_ms: u64,
 }
 
 /// Whether a read may come from the page cache.
@@ -290,23 +307,48 @@ impl Reader {
 
     fn remember(&self, segment: u64, offset: u64, mark: Mark) {
         let mut positions = self.0.lock();
-        if positions.len() >= POSITIONS_MAX {
-            positions.clear();
+        positions.make_room();
+        positions.marks.insert((segment, offset), mark);
+    }
+
+    /// Takes the positions from the index of a segment, unless that has been tried. `file` is the segment's own.
+    fn load_index(&self, file: &File, path: &Path, segment: &Segment) {
+        if segment.bytes <= index::STRIDE_BYTES || self.0.lock().indexed.contains(&segment.number) {
+            return;
         }
-        positions.insert((segment, offset), mark);
+        let mut marks = index::read(path, segment).unwrap_or_default();
+        if let Some((offset, mut last)) = marks.last().copied()
+            && last
+                .pass(&mut Window::new(file, 0), segment, offset, |_| true)
+                .is_err()
+        {
+            marks.clear();
+        }
+        let mut positions = self.0.lock();
+        positions.make_room();
+        if positions.indexed.insert(segment.number) {
+            for (offset, mark) in marks {
+                positions.marks.insert((segment.number, offset), mark);
+            }
+        }
     }
 
     /// The last known offset before which all records of a segment are older than `time_ms`.
     pub(super) fn seek(&self, segment: &Segment, time_ms: u64) -> u64 {
-        let marks = self.0.lock();
-        let mut own = marks.range((segment.number, 0)..=(segment.number, segment.end));
+        let positions = self.0.lock();
+        let mut own = positions
+            .marks
+            .range((segment.number, 0)..=(segment.number, segment.end));
         own.rfind(|(_, mark)| mark.highest_ms < time_ms)
             .map_or(segment.start, |((_, offset), _)| *offset)
     }
 
     /// Drops the remembered positions in a segment, because those that were derived from a corrupt length are wrong.
+    /// The segment's index is not taken again, since it may be what has led a read astray.
     pub(super) fn forget(&self, segment: u64) {
-        self.0.lock().retain(|(number, _), _| *number != segment);
+        let mut positions = self.0.lock();
+        positions.marks.retain(|(number, _), _| *number != segment);
+        positions.indexed.insert(segment);
     }
 
     /// Reads about `bytes` of records from the offset `start` on. An error is returned only if no record could be read,
@@ -348,15 +390,6 @@ impl Reader {
         cache: Cache,
         records: &mut Vec<Record>,
     ) -> io::Result<()> {
-        let (mut offset, mut mark) = self
-            .0
-            .lock()
-            .range((segment.number, 0)..=(segment.number, start))
-            .next_back()
-            .map_or((segment.start, Mark::default()), |((_, offset), mark)| {
-                (*offset, *mark)
-            });
-        let mut remembered = mark.position;
         let file = File::open(path)?;
         let is_cold = segment.last_ms.abs_diff(crate::clock::unix_ms()) > HOT_MS;
         if cache == Cache::Bypass && start == segment.start && is_cold {
@@ -366,6 +399,17 @@ impl Reader {
         if segment.is_foreign(&file, path) {
             return Err(corrupt("it has the records of another segment"));
         }
+        self.load_index(&file, path, segment);
+        let (mut offset, mut mark) = self
+            .0
+            .lock()
+            .marks
+            .range((segment.number, 0)..=(segment.number, start))
+            .next_back()
+            .map_or((segment.start, Mark::default()), |((_, offset), mark)| {
+                (*offset, *mark)
+            });
+        let mut remembered = mark.position;
         let ahead_bytes = STRIDE_BYTES + bytes.min(BUFFER_BYTES_MAX as u64) as usize;
         let mut window = Window::new(&file, ahead_bytes);
         while offset < segment.end {

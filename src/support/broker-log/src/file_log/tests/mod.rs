@@ -2,6 +2,7 @@
 
 mod bad_files;
 pub(super) mod disk;
+mod indexes;
 mod large;
 mod power_loss;
 mod rewrites;

@@ -20,9 +20,10 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes};
 use parking_lot::Mutex;
 
-use super::deleter::{Deleter, delete_now};
+use super::deleter::{Deleter, delete_segment};
 use super::disk::{sync_data, sync_path};
 use super::gaps::Anchor;
+use super::index;
 use super::segment::SegmentFile;
 use super::write_once::{LargeWrite, Pointer, Prepared, write_beside};
 use crate::storage::is_full;
@@ -303,7 +304,10 @@ impl Batch {
         let is_written = write_beside(&directory, prepared, || files.write(self.generation, bytes))
             && files.stamp(bytes.len() as u64).is_ok();
         if is_written {
-            chunks.iter().for_each(|chunk| chunk.set_durable());
+            for chunk in &chunks {
+                index::extend(&directory, chunk);
+                chunk.set_durable();
+            }
         }
         is_written
     }
@@ -365,7 +369,9 @@ impl Writer {
         {
             files.extend(obsolete.drain(..URGENT_DELETIONS.min(obsolete.len())));
         }
-        delete_now(files.iter().map(|file| file.path(&self.files.directory)));
+        for file in &files {
+            let _ = delete_segment(&file.path(&self.files.directory));
+        }
         !files.is_empty()
     }
 
