@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
 };
 use placement_broker::ShardId;
 use placement_broker::client::cluster::{
-    ClusterView, Group, Layout, Node, NodeState, is_assignment_group,
+    ClusterView, Group, Layout, Node, NodeState, Shard, is_assignment_group,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -220,9 +220,11 @@ pub async fn describe(
         .ok()
         .and_then(Result::ok)
         .unwrap_or_else(|| view.layout());
+    let reachable = layout.nodes.keys().copied();
+    let reachable = BTreeSet::from_iter(reachable.filter(|id| live_broker(&layout, *id).is_some()));
     let topics = wanted.into_iter().map(|(name, error)| {
         let topic = match layout.group(&name).filter(|group| is_topic(group)) {
-            Some(group) => describe_topic(&layout, group),
+            Some(group) => describe_topic(&layout, group, &reachable),
             None => MetadataResponseTopic::default().with_error_code(error.code()),
         };
         topic.with_name(Some(name))
@@ -241,18 +243,21 @@ pub async fn describe(
         .with_topics(topics.collect()))
 }
 
-/// Without leader epochs, with which clients would call OffsetForLeaderEpoch.
-fn describe_topic(layout: &Layout, group: &Group) -> MetadataResponseTopic {
+/// Without leader epochs, with which clients would call OffsetForLeaderEpoch. Only a `reachable` broker is named as a
+/// leader.
+fn describe_topic(
+    layout: &Layout,
+    group: &Group,
+    reachable: &BTreeSet<u32>,
+) -> MetadataResponseTopic {
     let ids = |nodes: &[u32]| nodes.iter().map(|node| BrokerId(*node as i32)).collect();
+    let unknown = Shard::default();
     let partitions = (0..group.shards).map(|number| {
-        let shard = layout
-            .shards
-            .get(&ShardId {
-                group: group.id,
-                number,
-            })
-            .cloned()
-            .unwrap_or_default();
+        let id = ShardId {
+            group: group.id,
+            number,
+        };
+        let shard = layout.shards.get(&id).unwrap_or(&unknown);
         let mut offline = shard.replicas.clone();
         offline.retain(|id| live_node(layout, *id).is_none());
         let partition = MetadataResponsePartition::default()
@@ -260,12 +265,12 @@ fn describe_topic(layout: &Layout, group: &Group) -> MetadataResponseTopic {
             .with_replica_nodes(ids(&shard.replicas))
             .with_offline_replicas(ids(&offline))
             .with_isr_nodes(ids(&shard.isr));
-        match live_broker(layout, shard.leader) {
-            Some(leader) => partition.with_leader_id(leader.node_id),
-            None => partition
-                .with_leader_id(BrokerId(-1))
-                .with_error_code(ResponseError::LeaderNotAvailable.code()),
+        if reachable.contains(&shard.leader) {
+            return partition.with_leader_id(BrokerId(shard.leader as i32));
         }
+        partition
+            .with_leader_id(BrokerId(-1))
+            .with_error_code(ResponseError::LeaderNotAvailable.code())
     });
     MetadataResponseTopic::default()
         .with_is_internal(group.name == OFFSETS_TOPIC)
