@@ -21,7 +21,8 @@ use crate::topics::{Refusal, refuse};
 /// The label of a broker that knows `cleanup.policy`. Version 0.8.0 takes a broker without it for an older one.
 pub const KNOWS_CLEANUP_POLICY: &str = "knows-cleanup-policy";
 
-/// The label of a broker that keeps to the [`NEWER_CONFIGS`].
+/// The label of a broker that keeps to the [`NEWER_CONFIGS`]. Only an upgrade from version 0.8.0 needs the label, and
+/// the refusal of those configs in [`Configs::check`].
 pub const KNOWS_LAGS: &str = "knows-lags";
 /// The configs that a broker of version 0.8.0 ignores.
 const NEWER_CONFIGS: [&str; 6] = [
