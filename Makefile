@@ -59,7 +59,7 @@ STRESS := test(/(^|::)stress::/)
 SCRIPTS := $(wildcard bin/*.sh tests/*.sh tests/*/*.sh .ci/run packaging/debian/p*)
 SCRIPTS += $(wildcard packaging/container/*.sh example/*/*.sh)
 SCRIPTS += $(wildcard tests/center/*/*.sh tests/etcd/*/*.sh tests/packaging/*/*.sh)
-PYTHON := $(wildcard example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py src/python/*/*.py)
+PYTHON := $(wildcard benches/*/*.py example/*/*.py tests/*/*.py tests/*/*/*.py src/python/*.py src/python/*/*.py)
 KAFKA_MANIFEST := --manifest-path example/kafka/Cargo.toml
 KAFKA_FLAGS := $(KAFKA_MANIFEST) --release --locked --target-dir "$(TARGET_DIR)/kafka"
 KAFKA_BASELINE := $(TARGET_DIR)/kafka-$(RELEASE)/kafka-example
@@ -77,7 +77,7 @@ KAFKA_TESTS = KAFKA="$(TARGET_DIR)/kafka/release/kafka-example" KAFKA_CLIENTS="$
 	advisories clean agent-test postgres-test demo-mqtt demo-mqtt-stop lookup-test install uninstall needs-conda \
 	demo-workers demo-workers-stop bench-agent dns-test systemd-test manual reference release redis-tools \
 	python-stubs test-tools stress-test bench-broker bench-elastic programs kafka kafka-tools kafka-test demo-kafka \
-	demo-kafka-stop bench-kafka kafka-check old-tests
+	demo-kafka-stop bench-kafka kafka-check old-tests bench-wide
 
 ##@ First steps
 
@@ -336,6 +336,13 @@ dns-test: needs-conda needs-redis needs-lookup test-programs
 
 bench: setup ## benchmark against etcd and print the table in docs/reference/benchmarks.md; ARGS="--quick" for a short run
 	@$(CARGO) bench --profile release --locked --workspace --bench compare -- $(ARGS)
+
+bench-wide: ## time every feature through each interface, the worst ratios first; ARGS="--only REGEX" selects lines
+bench-wide: needs-test $(if $(PLACEMENT_BINARIES),,build) $(if $(KAFKA),,kafka)
+	@PLACEMENT_BINARIES="$(or $(PLACEMENT_BINARIES),$(BINARIES))" \
+	    KAFKA="$(or $(KAFKA),$(TARGET_DIR)/kafka/release/kafka-example)" \
+	    EXTRA_PYTHONPATH="$(CURDIR)/benches:$(CURDIR)/tests/clients/python:$(CURDIR)/tests/kafka" \
+	    bin/python.sh python -m wide $(ARGS)
 
 bench-control: setup ## benchmark placement: failover, heartbeats, planner, load balancing; takes minutes
 	@$(CARGO) bench --profile release --locked --workspace --bench control -- $(ARGS)
