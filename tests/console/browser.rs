@@ -136,6 +136,21 @@ impl Browser {
         self.driver.go(&format!("{}/#/{page}", self.base))
     }
 
+    /// Presses the browser's Back button.
+    pub fn back(&self) -> Result<()> {
+        self.driver.navigate("back")
+    }
+
+    /// Loads the page again.
+    pub fn reload(&self) -> Result<()> {
+        self.driver.navigate("refresh")
+    }
+
+    /// The visible text of the topmost dialog, or else of the page.
+    pub fn seen(&self) -> Result<String> {
+        self.read(READ)
+    }
+
     /// The title of the page.
     pub fn title(&self) -> Result<String> {
         self.read("return document.title;")

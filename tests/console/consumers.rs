@@ -255,7 +255,8 @@ fn every_warning_is_named_with_a_remedy() -> Result<()> {
         // The server has neither topic.
         browser.click("Reset")?;
         browser.click("Reset offsets")?;
-        browser.sees(&["Done in 0 of 2 topics. Failed in"])
+        browser.has("dialog .notice")?;
+        browser.sees(&["there is no topic"])
     })
 }
 

@@ -69,6 +69,11 @@ impl Driver {
         self.post("/url", &json!({ "url": url })).map(drop)
     }
 
+    /// Navigates by a `command` of the browser: `back` or `refresh`.
+    pub fn navigate(&self, command: &str) -> Result<()> {
+        self.post(&format!("/{command}"), &json!({})).map(drop)
+    }
+
     /// Runs a script in the page and returns its result.
     pub fn run(&self, script: &str, arguments: &[&str]) -> Result<Value> {
         self.post(

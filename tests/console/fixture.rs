@@ -42,6 +42,29 @@ impl Fixture {
         })
     }
 
+    /// Starts one member and `count` brokers, with the topic `orders` of `shards` partitions. Balancing is manual.
+    pub fn small(count: u32, shards: u32) -> Result<Fixture> {
+        let mut fixture = Fixture::empty(Plan {
+            size: 1,
+            ..Plan::default()
+        })?;
+        for node in 1..=count {
+            fixture.brokers.add(node, &format!("r{node}"))?;
+        }
+        fixture.brokers.create_group("orders", shards)?;
+        fixture.put(&format!("{FLEET}/balance"), r#"{"balance":"manual"}"#)?;
+        Ok(fixture)
+    }
+
+    /// Commits an offset in the first partition of a topic, which creates the consumer group `billing`.
+    pub fn commit(&self, topic: &str, offset: u64) -> Result<()> {
+        let store = json!({ "offsets": [{ "group": topic, "shard": 0, "offset": offset }] });
+        self.post(
+            &format!("{FLEET}/consumers/billing/offsets"),
+            &store.to_string(),
+        )
+    }
+
     /// Starts the center and the brokers, and adds sample data.
     pub fn start() -> Result<Fixture> {
         let mut fixture = Fixture::empty(Plan::default())?;

@@ -11,6 +11,7 @@ mod edits;
 mod elastic;
 mod fixture;
 mod fleet;
+mod harm;
 mod idle;
 mod incident;
 mod pages;

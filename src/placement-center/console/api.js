@@ -79,6 +79,11 @@ function exact(_, value, { source } = {}) {
     return Number.isInteger(value) && !Number.isSafeInteger(value) ? (source ?? value) : value;
 }
 
+/** Makes a number that was kept as text a number again in the JSON of a request. */
+export function asNumber(value) {
+    return typeof value === 'string' ? JSON.rawJSON(value) : value;
+}
+
 async function ask(path, options) {
     return parsed(await send(path, options), path, options.method);
 }

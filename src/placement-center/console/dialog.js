@@ -12,17 +12,19 @@ const SEEN_MS = 6_000;
  * was asked, so that it can be corrected. Resolves with what `run` returns; undefined: nothing was done. When `signal` is
  * aborted, nobody wants to know any more. While `run` acts, the question stays: it can no longer be taken back, and what
  * comes of it has to be seen. The second argument of `run` has only the fields that were edited. `preview` gets the
- * form, and returns an element that stands below the fields.
+ * form and a function that says whether the question may be confirmed, and returns an element that stands below the
+ * fields.
  */
 export function ask({ title, text, fields = [], confirm, danger = false, run, preview = null }, signal) {
     return new Promise((resolve) => {
         let done;
         let isRunning = false;
+        let isReady = true;
         const answer = h('div');
         const yes = h('button', { class: danger ? 'danger' : 'primary' }, confirm);
         const hold = (isHeld) => {
             isRunning = isHeld;
-            yes.disabled = isHeld;
+            yes.disabled = isHeld || !isReady;
             cancel.disabled = isHeld;
         };
         const submit = async (event) => {
@@ -58,7 +60,11 @@ export function ask({ title, text, fields = [], confirm, danger = false, run, pr
             ),
         );
         const initial = answers(dialog.querySelector('form'));
-        if (preview) answer.before(preview(dialog.querySelector('form')));
+        const setReady = (value) => {
+            isReady = value;
+            hold(isRunning);
+        };
+        if (preview) answer.before(preview(dialog.querySelector('form'), setReady));
         const leave = () => dialog.close();
         signal?.addEventListener('abort', leave);
         dialog.addEventListener('cancel', (event) => isRunning && event.preventDefault());

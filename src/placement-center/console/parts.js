@@ -105,6 +105,11 @@ export function prose(text) {
     return text.split('`').map((part, at) => (at % 2 === 1 ? h('code', null, part) : part));
 }
 
+/** A sentence of the server, with the console's words and the names of brokers. */
+export function sentence(text, cluster = undefined) {
+    return prose(withNames(text, cluster));
+}
+
 /** A share of a whole as a bar. The words beside it say the same. */
 export function bar(share, kind) {
     const width = Math.round(Math.min(Math.max(share, 0), 1) * 100);

@@ -1,7 +1,7 @@
 // @ts-check
 // Resets or deletes a consumer group and evicts its members, in one topic or in all.
 
-import { change, post } from '../api.js';
+import { asNumber, change, post } from '../api.js';
 import { acting } from '../dialog.js';
 import { repeat } from '../form.js';
 import { TIME_HINT, readTime } from '../times.js';
@@ -34,9 +34,11 @@ export function resetButton(topics, visit) {
     const send = /** @type {import('./preview.js').Send} */ (
         (consumer, body) => post(`${consumerUrl(consumer, visit)}/reset`, body)
     );
+    /** @type {import('./preview.js').Shown | null} */
+    let shown = null;
     const question = {
         title: `Reset the offsets of ${topics[0].name}?`,
-        text: 'Its members skip or repeat records, and go on from there.',
+        text: 'Its members skip or repeat records, and go on from the new offsets that are shown below.',
         fields: [
             topicChoice(topics, visit.values.topic),
             { name: 'target', label: 'Move to', options: TARGETS },
@@ -46,14 +48,37 @@ export function resetButton(topics, visit) {
         ],
         confirm: 'Reset offsets',
         danger: true,
-        preview: (/** @type {HTMLFormElement} */ form) => resetPreview(form, (given) => resetOf(topics, given), send),
-        run: async (/** @type {Record<string, string>} */ given) => {
-            const { body } = resetOf(topics, given);
-            return inTopics(topics, given.topic, (consumer) => send(consumer, body));
+        preview: (/** @type {HTMLFormElement} */ form, /** @type {(isReady: boolean) => void} */ setReady) => {
+            const onShown = (/** @type {typeof shown} */ newest) => {
+                shown = newest;
+                setReady(Boolean(newest));
+            };
+            return resetPreview(form, (given) => resetOf(topics, given), send, onShown);
+        },
+        run: async () => {
+            const { targets, error, renew } = /** @type {import('./preview.js').Shown} */ (shown);
+            try {
+                if (!targets) throw error;
+                return await inTopics([...targets.keys()], '', (consumer) => resetExactly(consumer, targets, visit));
+            } catch (failure) {
+                renew();
+                throw failure;
+            }
         },
     };
     const done = (/** @type {number} */ number) => `The offsets are reset in ${plural(number, 'topic')}.`;
     return acting(visit)('Reset', question, done, {});
+}
+
+/**
+ * @param {Consumer} consumer
+ * @param {import('./preview.js').Targets} targets
+ * @param {Visit} visit
+ * @returns {Promise<unknown>}
+ */
+function resetExactly(consumer, targets, visit) {
+    const offsets = targets.get(consumer)?.map(({ shard, offset }) => ({ shard, offset: asNumber(offset) }));
+    return post(`${consumerUrl(consumer, visit)}/reset-exactly`, { id: consumer.id, offsets });
 }
 
 /**

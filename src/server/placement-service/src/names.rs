@@ -172,6 +172,13 @@ pub(crate) fn find_group<'a>(
     group.ok_or_else(|| missing(format_args!("group {name:?}")))
 }
 
+/// The refusal of a request that expects another id than the one that `what` has.
+pub(crate) fn replaced(what: impl fmt::Display) -> ServiceError {
+    ServiceError::Harmful(format!(
+        "{what} was deleted and created again in the meantime; nothing was changed"
+    ))
+}
+
 pub(crate) fn is_in_cluster(state: &State, shard: ShardId, cluster: ClusterId) -> bool {
     (state.group(shard.group)).is_some_and(|group| group.cluster == cluster)
 }

@@ -152,6 +152,24 @@ pub struct OffsetReset {
     pub dry_run: bool,
 }
 
+/// The offsets that the dry run of a reset has shown.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExactReset {
+    /// Precondition: the id of the consumer group.
+    pub id: GroupId,
+    /// Other shards keep their offsets.
+    pub offsets: Vec<NewOffset>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewOffset {
+    pub shard: u32,
+    /// Of the next record to read; null for the first one that retention has left.
+    pub offset: Option<u64>,
+}
+
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct MovedOffsets {
     /// The revision of the change; in a dry run, that of the old offsets.

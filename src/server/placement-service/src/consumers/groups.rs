@@ -4,15 +4,17 @@ pub(crate) mod views;
 
 use crate::controller::calls;
 use crate::leader::Leader;
-use crate::names::{ClusterName, ConsumerGroupName, SessionName, find_group, missing};
+use crate::names::{ClusterName, ConsumerGroupName, SessionName, find_group, missing, replaced};
 use crate::store::Store;
 use crate::{Page, Result};
 use frontend::audit::audit_change;
 use placement_model::entity::{BrokerId, GroupId, Millis, ShardId};
 use placement_model::unlogged::offsets::{Extents, LATEST, Lookups, Offsets, TimeQuery};
-use placement_model::{Command, ConsumerGroup, ConsumptionChange, Rejection, Session, State};
+use placement_model::{
+    Command, ConsumerGroup, ConsumptionChange, Rejection, Session, State, counted,
+};
 use rest_types::consumers::{
-    ConsumerGroupView, MovedOffset, MovedOffsets, OffsetReset, ResetTarget,
+    ConsumerGroupView, ExactReset, MovedOffset, MovedOffsets, OffsetReset, ResetTarget,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::{Duration, Instant, sleep};
@@ -183,6 +185,26 @@ impl ConsumerGroups<'_> {
         .await
     }
 
+    /// Moves the offsets to those that a dry run has shown, however the shards have grown since. Returns the revision.
+    pub async fn reset_exactly(self, name: &ConsumerGroupName, reset: ExactReset) -> Result<u64> {
+        let resetting = async {
+            let extents = self.extents_of(name).await?;
+            let plan = |state: &State| {
+                let group = name.find(state)?;
+                if group.id != reset.id {
+                    return Err(replaced(name));
+                }
+                let targets = exact_targets(state, group, &reset, &extents)?;
+                Ok(Command::ResetOffsets(group.id, targets))
+            };
+            let (command, _) = self.store.read(plan).await?;
+            self.store.change(command).await
+        };
+        let shards = counted(reset.offsets.len(), "shard");
+        let what = format!("reset {shards} of {name} to the given offsets");
+        audit_change(&what, resetting).await
+    }
+
     pub async fn configure(
         self,
         name: &ConsumerGroupName,
@@ -280,6 +302,39 @@ impl ConsumerGroups<'_> {
         }
         self.leader.ask(calls::extents(topics)).await
     }
+}
+
+/// Refuses an offset whose record has been deleted. An offset may lie beyond the reported end, which trails the log.
+fn exact_targets(
+    state: &State,
+    group: ConsumerGroup<'_>,
+    reset: &ExactReset,
+    extents: &Extents,
+) -> Result<BTreeMap<u32, Option<u64>>> {
+    let topic = &group.topic.name;
+    let mut targets = BTreeMap::new();
+    for new in &reset.offsets {
+        let number = new.shard;
+        let log = ShardId {
+            group: group.topic.id,
+            number,
+        };
+        if state.shard(log).is_none() {
+            return Err(missing(format_args!("shard {topic}/{number}")));
+        }
+        let start = extents.get(&log).map_or(0, |extent| extent.start);
+        if let Some(offset) = new.offset.filter(|offset| *offset < start) {
+            let reason = format!(
+                "shard {topic}/{number} now begins at offset {start}, and no longer has offset {offset}"
+            );
+            return Err(Rejection::Invalid(reason).into());
+        }
+        if targets.insert(number, new.offset).is_some() {
+            let reason = format!("shard {topic}/{number} is given twice");
+            return Err(Rejection::Invalid(reason).into());
+        }
+    }
+    Ok(targets)
 }
 
 /// The offset to store for each shard; `None` starts at the first record.

@@ -14,11 +14,12 @@ use frontend::server::http::shared::Changed;
 use http::Uri;
 use placement_model::ConsumptionChange;
 use rest_types::consumers::{
-    CommittedOffsets, ConsumerGroupView, ConsumerGroups, Eviction, MovedOffsets, OffsetReset,
-    OffsetStore,
+    CommittedOffsets, ConsumerGroupView, ConsumerGroups, Eviction, ExactReset, MovedOffsets,
+    OffsetReset, OffsetStore,
 };
 
 const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms or skip";
+const HINT_EXACT: &str = "send {\"id\": 2, \"offsets\": [{\"shard\": 0, \"offset\": 7}]}";
 const HINT_EVICT: &str = "send {\"member\": 7}";
 const HINT_SETTINGS: &str = "send {\"poll_limit_ms\": 600000, \"expiry_ms\": 0}";
 const HINT_STORE: &str =
@@ -61,6 +62,17 @@ pub(crate) fn routes() -> Api<Shared> {
             )
             .takes::<OffsetReset>(HINT_RESET)
             .returns::<MovedOffsets>(200),
+        )
+        .post(
+            &format!("{path}/reset-exactly"),
+            reset_exactly,
+            about(
+                "reset_consumer_group_exactly",
+                "Moves each shard to an offset of its own, such as the one that a dry run of a \
+                 reset has shown.",
+            )
+            .takes::<ExactReset>(HINT_EXACT)
+            .returns::<Changed>(200),
         )
         .post(
             &format!("{path}/evict"),
@@ -164,6 +176,17 @@ async fn reset(
     let reset = shared.body(request, HINT_RESET).await?;
     let groups = shared.services().consumer_groups();
     Ok(Json(groups.reset(&name, reset).await?))
+}
+
+async fn reset_exactly(
+    State(shared): State<Shared>,
+    names: Names,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let name = consumer_group(names)?;
+    let reset = shared.body(request, HINT_EXACT).await?;
+    let groups = shared.services().consumer_groups();
+    Ok(Changed::at(groups.reset_exactly(&name, reset).await?))
 }
 
 async fn evict(
