@@ -28,3 +28,65 @@ fn reset_goes_to_the_previewed_offsets() -> Result<()> {
     ensure!(shown["shards"][0]["offset"] == 1, "{shown}");
     browser.ensure_no_errors(None)
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn retention_is_explained_and_confirmed_before_it_deletes_records() -> Result<()> {
+    let fixture = Fixture::small(3, 1)?;
+    let topic = format!("{FLEET}/groups/orders");
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("groups?group=orders")?;
+    browser.click("New setting")?;
+    browser.fill("setting", "retention")?;
+    browser.fill("value", "0d")?;
+    browser.click("Save")?;
+    browser.sees(&["deletes every record", "Nothing has been changed yet"])?;
+    browser.click("Save")?;
+    browser.has("[name=understood]:invalid")?;
+    browser.fill("understood", "")?;
+    // The tick does not carry over to another value.
+    browser.fill("value", "90m")?;
+    browser.click("Save")?;
+    browser.sees(&["1h 30m", "deletes the records beyond that limit"])?;
+    browser.screenshot("retention-harm")?;
+    ensure!(fixture.get(&topic)?["settings"].is_null());
+    browser.fill("understood", "")?;
+    browser.click("Save")?;
+    browser.closed()?;
+    ensure!(fixture.get(&topic)?["settings"]["retention"] == "90m");
+
+    browser.go("groups")?;
+    browser.click("New topic")?;
+    browser.fill("name", "clicks")?;
+    browser.fill("retention", "1GiB")?;
+    browser.click("Create")?;
+    browser.sees(&["1.00 GiB for each partition"])?;
+    browser.click("Create")?;
+    browser.closed()?;
+    let created = fixture.get(&format!("{FLEET}/groups/clicks"))?;
+    ensure!(created["settings"]["retention"] == "1GiB", "{created}");
+    browser.ensure_no_errors(None)
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn policy_that_stops_writes_is_confirmed_first() -> Result<()> {
+    let fixture = Fixture::small(4, 2)?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("groups?group=orders")?;
+    browser.click("Edit")?;
+    browser.fill("replicas", "5")?;
+    browser.fill("min_isr", "5")?;
+    browser.click("Save")?;
+    browser.sees(&["the min ISR is 5, but 4 brokers", "in 2 of 2 partitions"])?;
+    browser.screenshot("policy-harm")?;
+    browser.click("Cancel")?;
+    browser.click("Rules")?;
+    browser.fill("require", "tier=ssd")?;
+    browser.click("Save")?;
+    browser.sees(&["0 brokers can hold its partitions"])?;
+    let topic = fixture.get(&format!("{FLEET}/groups/orders"))?;
+    ensure!(topic["policy"]["replicas"] == 3, "{topic}");
+    ensure!(topic["rules"].is_null(), "{topic}");
+    browser.ensure_no_errors(None)
+}

@@ -2,10 +2,12 @@
 
 import { h } from './dom.js';
 import { answers, input } from './form.js';
-import { button, problem } from './parts.js';
+import { button, notice, problem, sentence } from './parts.js';
 
 /** How long a message about something that went well stays. */
 const SEEN_MS = 6_000;
+/** The name of the checkbox that accepts a harm. */
+const UNDERSTOOD = 'understood';
 
 /**
  * Puts a question, with fields if it has any, and has `run` act on the answers. What `run` is refused is shown where it
@@ -13,14 +15,31 @@ const SEEN_MS = 6_000;
  * aborted, nobody wants to know any more. While `run` acts, the question stays: it can no longer be taken back, and what
  * comes of it has to be seen. The second argument of `run` has only the fields that were edited. `preview` gets the
  * form and a function that says whether the question may be confirmed, and returns an element that stands below the
- * fields.
+ * fields. `review` gets the same as `run`, and resolves with the `meanings` and the `harms` of the answers, as
+ * sentences. If there are any, they are shown, and `run` needs a second confirmation.
  */
-export function ask({ title, text, fields = [], confirm, danger = false, run, preview = null }, signal) {
+export function ask({ title, text, fields = [], confirm, danger = false, run, preview = null, ...more }, signal) {
     return new Promise((resolve) => {
         let done;
         let isRunning = false;
         let isReady = true;
         const answer = h('div');
+        const findings = h('div', { class: 'preview' });
+        /** The answers whose findings are shown, as JSON. */
+        let reviewed = null;
+        const review = async (given, edited) => {
+            if (!more.review || reviewed === JSON.stringify(given)) return true;
+            findings.replaceChildren(...consequences(await more.review(given, edited)));
+            if (!findings.hasChildNodes()) return true;
+            reviewed = JSON.stringify(given);
+            findings.scrollIntoView({ block: 'center' });
+            return false;
+        };
+        const forget = ({ target }) => {
+            if (findings.contains(target)) return;
+            reviewed = null;
+            findings.replaceChildren();
+        };
         const yes = h('button', { class: danger ? 'danger' : 'primary' }, confirm);
         const hold = (isHeld) => {
             isRunning = isHeld;
@@ -33,8 +52,14 @@ export function ask({ title, text, fields = [], confirm, danger = false, run, pr
             answer.replaceChildren();
             try {
                 const given = answers(event.target);
-                const edited = Object.entries(given).filter(([name, value]) => value !== initial[name]);
-                done = await run(given, Object.fromEntries(edited));
+                delete given[UNDERSTOOD];
+                const changes = Object.entries(given).filter(([name, value]) => value !== initial[name]);
+                const edited = Object.fromEntries(changes);
+                if (!(await review(given, edited))) {
+                    hold(false);
+                    return;
+                }
+                done = await run(given, edited);
                 hold(false);
                 dialog.close();
             } catch (error) {
@@ -48,13 +73,14 @@ export function ask({ title, text, fields = [], confirm, danger = false, run, pr
             { 'aria-labelledby': 'question' },
             h(
                 'form',
-                { onsubmit: submit },
+                { onsubmit: submit, oninput: forget },
                 h('h2', { id: 'question' }, title),
                 [text]
                     .flat()
                     .filter(Boolean)
                     .map((part) => (part instanceof Node ? part : h('p', null, part))),
                 fields.map(input),
+                findings,
                 answer,
                 h('footer', null, cancel, yes),
             ),
@@ -83,6 +109,19 @@ export function ask({ title, text, fields = [], confirm, danger = false, run, pr
         dialog.showModal();
         if (danger) cancel.focus();
     });
+}
+
+/** A harm needs a tick, so that a double click cannot accept it. */
+function consequences({ meanings = [], harms = [] }) {
+    // A sentence may begin with a setting, whose case matters.
+    const line = (text) => h('p', null, sentence(`${text.replace(/^\w(?=\w* )/, (first) => first.toUpperCase())}.`));
+    const accept = { name: UNDERSTOOD, label: 'I accept this', kind: 'checkbox', required: true };
+    return [
+        meanings.length > 0 && notice('', h('div', null, meanings.map(line))),
+        harms.length > 0 && notice('bad', h('div', null, harms.map(line))),
+        harms.length > 0 && input(accept),
+        meanings.length + harms.length > 0 && h('small', null, 'Nothing has been changed yet. Confirm again to go on.'),
+    ].filter(Boolean);
 }
 
 /**

@@ -87,6 +87,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "pages/roles.js",
     "pages/routes.js",
     "pages/rules.js",
+    "pages/safeguards.js",
     "pages/services.js",
     "pages/settings.js",
     "pages/shard.js",

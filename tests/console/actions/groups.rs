@@ -17,6 +17,8 @@ pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.fill("spread", "zone")?;
     browser.screenshot("group-new")?;
     browser.click("Create")?;
+    browser.sees(&["needs every replica"])?;
+    browser.click("Create")?;
     browser.closed()?;
     let made = fixture.get(&parcels)?;
     ensure!(made["shards"] == 4, "{made}");
@@ -27,6 +29,8 @@ pub fn check_groups(browser: &Browser, fixture: &Fixture) -> Result<()> {
     for (name, value) in [("shards", "6"), ("priority", "7")] {
         browser.fill(name, value)?;
     }
+    browser.click("Save")?;
+    browser.fill("understood", "")?;
     browser.click("Save")?;
     browser.closed()?;
     let changed = fixture.get(&parcels)?;

@@ -56,6 +56,8 @@ pub fn check_load(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.click("Edit")?;
     browser.fill("shards", "13")?;
     browser.click("Save")?;
+    browser.fill("understood", "")?;
+    browser.click("Save")?;
     browser.closed()?;
     let group = fixture.get(&jobs)?;
     ensure!(

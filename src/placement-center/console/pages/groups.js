@@ -15,6 +15,7 @@ import { consumerSection, loadConsumers } from './consumers.js';
 import { described, fields, policyOf } from './policy.js';
 import { loadRanges, rangeSection } from './ranges.js';
 import { describedRules, editingRules } from './rules.js';
+import { previewChange } from './safeguards.js';
 import { groupSettings } from './settings.js';
 import { shardCount } from './shards.js';
 import { dataFigures, loadData, partitionSection, sizeColumn } from './topic.js';
@@ -146,12 +147,19 @@ function about(told, visit) {
 function making(visit) {
     const size = number('shards', 'Partitions', 12, { hint: 'Can be increased later, but reduced only if elastic' });
     const elasticity = { name: 'elastic', label: 'Elastic: partitions can be split and merged', kind: 'checkbox' };
+    const hint = 'A time such as 7d, or a size for each partition such as 10GiB';
+    const keeping = { name: 'retention', label: 'Retention', placeholder: 'forever', hint };
+    const values = ({ retention, ...policy }) => ({
+        policy: policyOf(policy),
+        ...(retention.trim() && { settings: { retention: retention.trim() } }),
+    });
     return {
         title: 'New topic',
-        fields: [{ name: 'name', label: 'Name', required: true }, size, elasticity, ...fields()],
+        fields: [{ name: 'name', label: 'Name', required: true }, size, elasticity, keeping, ...fields()],
         confirm: 'Create',
-        run: ({ name, shards: wanted, elastic, ...policy }) =>
-            post(`${visit.cluster}/groups`, { name, shards: Number(wanted), elastic, policy: policyOf(policy) }),
+        review: (given) => previewChange(visit.cluster + path`/groups/${given.name}`, values(given), true),
+        run: ({ name, shards: wanted, elastic, ...others }) =>
+            post(`${visit.cluster}/groups`, { name, shards: Number(wanted), elastic, ...values(others) }),
         goOn: ({ name }) => visit.filter({ group: name }),
     };
 }
@@ -163,6 +171,7 @@ function makingAssignment(visit) {
         title: 'New assignment group',
         text: 'Each partition has one owner and no data, so it can move to any live broker.',
         fields: group.fields.slice(0, 2),
+        review: null,
         run: ({ name, shards: wanted }) =>
             post(`${visit.cluster}/groups`, { name, shards: Number(wanted), mode: 'assignment' }),
     };
@@ -179,22 +188,23 @@ function tools(group, visit) {
     }
     const act = acting(visit);
     const base = `${visit.cluster}${path`/groups/${name}`}`;
+    const update = ({ shards: wanted, remap_keys: remaps, ...wish }, edited) => ({
+        ...(!elastic && { shards: Number(wanted) }),
+        ...(remaps && { remap_keys: true }),
+        // A min ISR that is left as it is follows the replicas.
+        ...(mode !== 'assignment' && {
+            policy: policyOf({ ...wish, min_isr: edited.min_isr ?? '' }),
+            expected: policy,
+        }),
+    });
     const revision = {
         title: `Edit ${name}`,
         text: 'Replicas are added, moved or removed until all partitions match the policy.',
         fields: [...growth, ...(mode === 'assignment' ? [] : fields(policy))],
         confirm: 'Save',
+        review: (given, edited) => previewChange(base, update(given, edited)),
         // Refused if somebody else has changed the policy meanwhile.
-        run: ({ shards: wanted, remap_keys: remaps, ...wish }, edited) =>
-            change('PATCH', base, {
-                ...(!elastic && { shards: Number(wanted) }),
-                ...(remaps && { remap_keys: true }),
-                // A min ISR that is left as it is follows the replicas.
-                ...(mode !== 'assignment' && {
-                    policy: policyOf({ ...wish, min_isr: edited.min_isr ?? '' }),
-                    expected: policy,
-                }),
-            }),
+        run: (given, edited) => change('PATCH', base, update(given, edited)),
     };
     const removal = {
         title: `Delete ${name}?`,

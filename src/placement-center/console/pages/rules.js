@@ -2,6 +2,7 @@
 // A group's placement rules: how they are shown and edited.
 
 import { change, get } from '../api.js';
+import { previewChange } from './safeguards.js';
 
 /** @typedef {Partial<Record<(typeof RULES)[number]['key'], string[]>>} Rules */
 
@@ -33,15 +34,19 @@ export function editingRules(name, group, rules = {}) {
             .split(',')
             .map((item) => item.trim())
             .filter(Boolean);
+    const wanted = async (/** @type {Record<string, string>} */ edited) => {
+        const { rules: current } = /** @type {{ rules?: Rules }} */ (await get(group));
+        const lists = Object.entries(edited).map(([key, text]) => [key, list(text)]);
+        return { ...current, ...Object.fromEntries(lists) };
+    };
     return {
         title: `Rules of ${name}`,
         text: 'Replicas that violate the rules move to brokers that satisfy them.',
         fields: RULES.map(({ key, label, hint }) => ({ name: key, label, hint, value: (rules[key] ?? []).join(', ') })),
         confirm: 'Save',
-        run: async (/** @type {unknown} */ _, /** @type {Record<string, string>} */ edited) => {
-            const { rules: current } = /** @type {{ rules?: Rules }} */ (await get(group));
-            const lists = Object.entries(edited).map(([key, text]) => [key, list(text)]);
-            return change('PUT', `${group}/rules`, { ...current, ...Object.fromEntries(lists) });
-        },
+        review: async (/** @type {unknown} */ _, /** @type {Record<string, string>} */ edited) =>
+            previewChange(group, { rules: await wanted(edited) }),
+        run: async (/** @type {unknown} */ _, /** @type {Record<string, string>} */ edited) =>
+            change('PUT', `${group}/rules`, await wanted(edited)),
     };
 }

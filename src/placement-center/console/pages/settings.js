@@ -9,8 +9,10 @@ import { facts, mark, notice, prose, section } from '../parts.js';
 import { table } from '../table.js';
 import { withTerms } from '../terms.js';
 import { count, plural, span } from '../words.js';
+import { previewChange } from './safeguards.js';
 
 const MINUTE_MS = 60_000;
+const REPLACED_AT_ONCE = 'a broker’s replicas are replaced as soon as it is down, even for a restart';
 
 export default {
     title: 'Settings',
@@ -119,10 +121,11 @@ function setting(config, name, value = '') {
         text: 'The brokers define which settings exist and what they do.',
         fields: name ? [field] : [{ name: 'setting', label: 'Name', required: true }, field],
         confirm: 'Save',
-        run: ({ setting: named = name, value: next }) => {
+        review: ({ setting: named = name, value: next }) => {
             if (!name && Object.hasOwn(config.values, named)) throw new Error(`${named} exists. Edit it instead.`);
-            return tell(config, { [named]: next });
+            return config.isGroup ? previewChange(config.path, { settings: { [named]: next } }) : {};
         },
+        run: ({ setting: named = name, value: next }) => tell(config, { [named]: next }),
     };
 }
 
@@ -156,6 +159,7 @@ function limiting(limits, visit) {
             }),
         ],
         confirm: 'Save',
+        review: (_, { replace }) => ({ harms: Number(replace) === 0 ? [REPLACED_AT_ONCE] : [] }),
         run: async (_, { replace, patience, ...counts }) => {
             const given = Object.entries(counts).map(([name, value]) => [name, Number(value)]);
             if (given.length === 0 && !replace && !patience) return undefined;

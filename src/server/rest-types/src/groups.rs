@@ -119,6 +119,15 @@ pub struct ShardData {
     pub bytes_out_per_second: Option<u64>,
 }
 
+/// What a change of a group would do, in sentences.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct GroupPreview {
+    /// How the new values are read.
+    pub meanings: Vec<String>,
+    /// The data, safety or availability that would be lost. A person should confirm these.
+    pub harms: Vec<String>,
+}
+
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct CreatedGroup {
     pub name: String,

@@ -4,6 +4,8 @@
 
 use conventions::compaction::{self, COMPACTION, MAX_LAG, MIN_LAG};
 use conventions::retention::{self, Limit, RETENTION};
+use std::time::Duration;
+use unit_prefix::NumberPrefix;
 
 /// A name counts as misspelled if at most one in this many characters differs.
 const EDITS_SHARE: usize = 3;
@@ -138,6 +140,59 @@ pub fn ignored<'a>(
         };
         Some((name.as_str(), sentence?))
     })
+}
+
+/// How the broker library reads a setting; `None` if it does not, or if the value gets a warning instead.
+pub fn meaning(name: &str, text: &str) -> Option<String> {
+    match name {
+        RETENTION => explain_retention(text),
+        COMPACTION => explain_compaction(text),
+        _ => None,
+    }
+}
+
+/// `None` for a value that gets a warning instead.
+fn explain_compaction(text: &str) -> Option<String> {
+    let lifetime_ms = compaction::lifetime_ms(text).filter(|lifetime_ms| *lifetime_ms > 0)?;
+    Some(format!(
+        "unless the group is elastic or has a state machine, brokers with a compactor keep the last record of each \
+         key, and tombstones for at least {}",
+        humantime::format_duration(Duration::from_millis(lifetime_ms))
+    ))
+}
+
+/// `None` for a value that gets a warning instead.
+fn explain_retention(text: &str) -> Option<String> {
+    if keeps_nothing(text) {
+        return None;
+    }
+    let limit = Limit::parse(text).unwrap_or_default();
+    let age = limit
+        .age_ms
+        .map(|age_ms| humantime::format_duration(Duration::from_millis(age_ms)));
+    let meaning = match (age, limit.bytes.map(binary_size)) {
+        (Some(age), Some(size)) => format!("{age}, and at most {size} for each shard"),
+        (None, Some(size)) => format!("a size: {size} for each shard"),
+        (Some(age), None) => match retention::as_size(text) {
+            Some(size) => format!("a time in minutes: {age}; for a size, write {size}"),
+            None => format!("a time: {age}"),
+        },
+        (None, None) if retention::is_unlimited(text) => {
+            "no limit: all records are kept".to_owned()
+        }
+        (None, None) => return None,
+    };
+    Some(format!(
+        "the broker library reads retention={text} as {meaning}"
+    ))
+}
+
+/// Such as `512 B` or `1.50 GiB`.
+fn binary_size(bytes: u64) -> String {
+    match NumberPrefix::binary(bytes as f64) {
+        NumberPrefix::Standalone(amount) => format!("{amount} B"),
+        NumberPrefix::Prefixed(prefix, amount) => format!("{amount:.2} {prefix}B"),
+    }
 }
 
 fn check_spelling(name: &str, has_retention: bool) -> Option<String> {

@@ -17,7 +17,7 @@ use http::{StatusCode, Uri};
 use placement_model::entity::{Group, GroupMode, Rules};
 use placement_model::unlogged::requests::{Creation, Update};
 use rest_types::ErrorBody;
-use rest_types::groups::{CreatedGroup, GroupView, Groups};
+use rest_types::groups::{CreatedGroup, GroupPreview, GroupView, Groups};
 use rest_types::groups::{GroupNames, GroupResult, GroupResults, NewGroups};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -44,6 +44,11 @@ const WARNINGS: Parameter = Parameter::new(
     "warnings",
     Values::Flag,
     "Adds warnings of settings that are probably mistakes.",
+);
+const NEW: Parameter = Parameter::new(
+    "new",
+    Values::Flag,
+    "Previews the creation of a replicated group with these values.",
 );
 
 pub(crate) fn routes() -> Api<Shared> {
@@ -104,6 +109,17 @@ pub(crate) fn routes() -> Api<Shared> {
             .headers(&[IF_TAG])
             .takes::<Update>(HINT_UPDATE)
             .returns::<Changed>(200),
+        )
+        .post(
+            "/v1/clusters/{cluster}/groups/{group}/preview",
+            preview,
+            about(
+                "preview_group_change",
+                "Says what a change of a group would mean and harm. It changes nothing.",
+            )
+            .query(&[NEW])
+            .takes::<Update>(HINT_UPDATE)
+            .returns::<GroupPreview>(200),
         )
         .put(
             "/v1/clusters/{cluster}/groups/{group}/rules",
@@ -262,6 +278,20 @@ async fn update(
     let updating =
         (shared.services().groups()).update(&cluster, &name, update, precondition, |_, _| ());
     Ok(Changed::at(updating.await?.1))
+}
+
+async fn preview(
+    State(shared): State<Shared>,
+    name: Named<(String, String)>,
+    query: Query,
+    request: Request,
+) -> Result<Json<GroupPreview>, ApiError> {
+    let ((cluster, name), is_new) = (in_cluster(name)?, query.flag(NEW)?);
+    let update: Update = shared.body(request, HINT_UPDATE).await?;
+    let groups = shared.services().groups();
+    Ok(Json(
+        groups.preview(&cluster, &name, &update, is_new).await?,
+    ))
 }
 
 async fn set_rules(

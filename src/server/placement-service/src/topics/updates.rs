@@ -156,7 +156,12 @@ impl<'a> Groups<'a> {
 }
 
 /// The command for an update of a group in its current state. With `is_exact`, it applies only to that state.
-fn change_of(state: &State, group: &Group, update: &Update, is_exact: bool) -> Result<GroupChange> {
+pub(super) fn change_of(
+    state: &State,
+    group: &Group,
+    update: &Update,
+    is_exact: bool,
+) -> Result<GroupChange> {
     let patched = |patch: &PolicyPatch| patch.applied_to(&group.policy);
     if (update.expected.as_ref()).is_some_and(|patch| patched(patch) != group.policy) {
         return Err(Rejection::StalePolicy.into());

@@ -1,10 +1,11 @@
 //! The questions before placement commands that destroy data.
 
 use placement_model::counted;
+use placement_model::unlogged::requests::Update;
 use rest_types::brokers::BrokerView;
 use rest_types::claims::ClaimView;
 use rest_types::clusters::ClusterView;
-use rest_types::groups::GroupView;
+use rest_types::groups::{GroupPreview, GroupView};
 
 use super::arguments::{
     BrokerCommand, ClusterCommand, Group, GroupCommand, Node, PlacementCommand,
@@ -65,10 +66,19 @@ pub fn question(
                 GroupCommand::Update {
                     name,
                     shards,
+                    remap_keys,
                     policy,
                     ..
                 },
-        }) => Ok(of_update(&group(name)?, *shards, policy.replicas)),
+        }) => {
+            let update = Update {
+                shards: *shards,
+                remap_keys: *remap_keys,
+                policy: policy.patch(),
+                ..Update::default()
+            };
+            of_update(&cluster(None)?, name, &update)
+        }
         PlacementCommand::Shard(Shard {
             command: ShardCommand::Elastic(command),
         }) => Ok(command.question()),
@@ -98,20 +108,15 @@ pub fn question(
     }
 }
 
-fn of_update(group: &GroupView, size: Option<u32>, replicas: Option<u8>) -> Option<String> {
-    let all = counted(group.all_shards(), "shard");
-    let grown = size.filter(|size| *size as usize > group.shards && group.elastic.is_none());
-    let remapped = grown.map(|size| {
-        format!(
-            "Go from {all} to {size} for good, which maps keys to other shards and moves no data?"
-        )
-    });
-    let dropped = replicas.and_then(|kept| group.policy.replicas.checked_sub(kept));
-    let deleted = dropped
-        .filter(|count| *count > 0)
-        .map(|count| format!("Delete {} of each of {all}?", counted(count, "replica")));
-    remapped
-        .into_iter()
-        .chain(deleted)
-        .reduce(|one, other| format!("{one} {other}"))
+/// Asks about the harms that the center foresees.
+fn of_update(api: &ClusterApi<'_>, name: &str, update: &Update) -> Result<Option<String>, Error> {
+    let path = format!("/groups/{}/preview", segment(name));
+    let harms = match api.post::<GroupPreview>(&path, update) {
+        Ok(preview) => preview.harms,
+        Err(Error::Http { code, .. }) if code == "route_not_found" => {
+            vec!["this member's version cannot preview the change".to_owned()]
+        }
+        Err(error) => return Err(error),
+    };
+    Ok((!harms.is_empty()).then(|| format!("Update group {name}, although {}?", harms.join("; "))))
 }

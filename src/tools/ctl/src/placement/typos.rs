@@ -2,10 +2,9 @@
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-use conventions::compaction::{self, COMPACTION};
-use conventions::retention::{self, Limit, RETENTION};
+use conventions::compaction::COMPACTION;
+use conventions::retention::RETENTION;
 use placement_model::entity::{BrokerLifecycle, GroupMode, Rules};
 use placement_model::{OWN_SETTINGS, PENDING_MIN_ISR, STATE_MACHINE, lists_setting};
 use rest_types::brokers::Brokers;
@@ -115,12 +114,7 @@ pub(super) fn keeps_nothing(settings: &[(String, String)]) -> bool {
 /// Says how the broker library reads a group's `settings`, and warns of probable mistakes.
 pub(super) fn explain_settings(api: &ClusterApi<'_>, settings: &[(String, String)]) {
     for (name, text) in settings {
-        let meaning = match name.as_str() {
-            RETENTION => explain_retention(text),
-            COMPACTION => explain_compaction(text),
-            _ => None,
-        };
-        if let Some(meaning) = meaning {
+        if let Some(meaning) = setting_warnings::meaning(name, text) {
             notify(&printable(&meaning));
         }
     }
@@ -133,40 +127,4 @@ pub(super) fn explain_settings(api: &ClusterApi<'_>, settings: &[(String, String
     for problem in setting_warnings::warnings(pairs, is_own) {
         warn(&problem, None);
     }
-}
-
-/// `None` for a value that gets a warning instead.
-fn explain_compaction(text: &str) -> Option<String> {
-    let lifetime_ms = compaction::lifetime_ms(text).filter(|lifetime_ms| *lifetime_ms > 0)?;
-    Some(format!(
-        "unless the group is elastic or has a state machine, brokers with a compactor keep the last record of each \
-         key, and tombstones for at least {}",
-        humantime::format_duration(Duration::from_millis(lifetime_ms))
-    ))
-}
-
-/// `None` for a value that gets a warning instead.
-fn explain_retention(text: &str) -> Option<String> {
-    if setting_warnings::keeps_nothing(text) {
-        return None;
-    }
-    let limit = Limit::parse(text).unwrap_or_default();
-    let age = limit
-        .age_ms
-        .map(|age_ms| humantime::format_duration(Duration::from_millis(age_ms)));
-    let meaning = match (age, limit.bytes.map(indicatif::BinaryBytes)) {
-        (Some(age), Some(size)) => format!("{age}, and at most {size} for each shard"),
-        (None, Some(size)) => format!("a size: {size} for each shard"),
-        (Some(age), None) => match retention::as_size(text) {
-            Some(size) => format!("a time in minutes: {age}; for a size, write {size}"),
-            None => format!("a time: {age}"),
-        },
-        (None, None) if retention::is_unlimited(text) => {
-            "no limit: all records are kept".to_owned()
-        }
-        (None, None) => return None,
-    };
-    Some(format!(
-        "the broker library reads retention={text} as {meaning}"
-    ))
 }
