@@ -171,7 +171,7 @@ fn consumer_group_is_deleted_once_it_has_no_members() -> Result<()> {
     };
     browser.go("consumers?consumer=billing")?;
     delete("")?;
-    browser.sees(&["Done in 0 of 2 topics"])?;
+    browser.sees(&["Nothing was deleted"])?;
     browser.screenshot("consumer-delete")?;
     browser.click("Cancel")?;
 

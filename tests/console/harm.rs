@@ -90,3 +90,25 @@ fn policy_that_stops_writes_is_confirmed_first() -> Result<()> {
     ensure!(topic["rules"].is_null(), "{topic}");
     browser.ensure_no_errors(None)
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn consumer_group_is_deleted_in_all_topics_or_in_none() -> Result<()> {
+    let fixture = Fixture::small(3, 1)?;
+    let list = format!("{FLEET}/consumers");
+    for topic in ["audits", "refunds"] {
+        fixture.brokers.create_group(topic, 1)?;
+        fixture.commit(topic, 0)?;
+    }
+    let _member = fixture.brokers.consume("orders", "billing")?;
+    fixture.until(&list, |list| !list["consumers"][2]["members"][0].is_null())?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("consumers?consumer=billing")?;
+    browser.click("Delete")?;
+    browser.fill("repeated", "billing")?;
+    browser.click("Delete consumer group")?;
+    browser.has("dialog .notice")?;
+    let left = fixture.get(&list)?;
+    ensure!(!left["consumers"][2].is_null(), "{left}");
+    browser.sees(&["It has members in orders", "Nothing was deleted"])
+}

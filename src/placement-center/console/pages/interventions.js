@@ -1,7 +1,7 @@
 // @ts-check
 // Resets or deletes a consumer group and evicts its members, in one topic or in all.
 
-import { asNumber, change, post } from '../api.js';
+import { asNumber, path, post } from '../api.js';
 import { acting } from '../dialog.js';
 import { repeat } from '../form.js';
 import { TIME_HINT, readTime } from '../times.js';
@@ -129,15 +129,22 @@ export function evictButton({ name, memberships }, visit) {
  */
 export function deleteButton(topics, visit) {
     const [{ name }] = topics;
-    const remove = (/** @type {Consumer} */ consumer) =>
-        change('DELETE', consumerUrl(consumer, visit), undefined).catch(unlessGone);
+    const remove = async (/** @type {{ topic: string }} */ { topic }) => {
+        const ids = topics.filter(({ group }) => !topic || group === topic).map(({ id }) => id);
+        await post(visit.cluster + path`/consumers/${name}/delete`, { ids });
+        return ids.length;
+    };
+    const read = topics.filter(({ members }) => members.length > 0).map(({ group }) => group);
     const question = {
         title: `Delete ${name}?`,
-        text: 'Its committed offsets are lost, and the records stay. Stop its members first.',
+        text: [
+            'Its committed offsets are lost, and the records stay.',
+            read.length > 0 && `It has members in ${listed(read)}. Stop them first.`,
+        ],
         fields: [topicChoice(topics, visit.values.topic), repeat(name)],
         confirm: 'Delete consumer group',
         danger: true,
-        run: (/** @type {{ topic: string }} */ { topic }) => inTopics(topics, topic, remove),
+        run: remove,
         goOn: (/** @type {number} */ deleted) =>
             visit.filter({ topic: undefined, consumer: deleted < topics.length ? name : undefined }),
     };

@@ -109,6 +109,13 @@ pub struct Eviction {
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ConsumerGroupIds {
+    /// The id of the consumer group in each group in which it is to be deleted, as the list shows it.
+    pub ids: Vec<GroupId>,
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[schema(as = ConsumedShard)]
 pub struct ConsumedShardView {
     pub number: u32,

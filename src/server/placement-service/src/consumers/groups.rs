@@ -8,7 +8,8 @@ use crate::names::{ClusterName, ConsumerGroupName, SessionName, find_group, miss
 use crate::store::Store;
 use crate::{Page, Result};
 use frontend::audit::audit_change;
-use placement_model::entity::{BrokerId, GroupId, Millis, ShardId};
+use frontend::error::ServiceError;
+use placement_model::entity::{BrokerId, ClusterId, GroupId, Millis, ShardId};
 use placement_model::unlogged::offsets::{Extents, LATEST, Lookups, Offsets, TimeQuery};
 use placement_model::{
     Command, ConsumerGroup, ConsumptionChange, Rejection, Session, State, counted,
@@ -248,6 +249,32 @@ impl ConsumerGroups<'_> {
             .await
     }
 
+    /// Deletes the consumer groups of one name that have these `ids`, or none if one is gone or has members. Each takes
+    /// a command of its own, so a member that joins between them still ends the deletion, with a partial outcome.
+    pub async fn delete_all(
+        self,
+        cluster: &ClusterName,
+        name: &str,
+        ids: Vec<GroupId>,
+    ) -> Result<u64> {
+        let ids = BTreeSet::from_iter(ids);
+        let deleting = async {
+            let plan = |state: &State, cluster| deletions(state, cluster, name, &ids);
+            let (commands, mut revision) = self.store.read_cluster(cluster, plan).await?;
+            for (index, command) in commands.into_iter().enumerate() {
+                revision = match self.store.change(command).await {
+                    Ok(revision) => revision,
+                    Err(error) if index == 0 => return Err(error),
+                    Err(error) => return Err(error.after_changes()),
+                };
+            }
+            Ok(revision)
+        };
+        let topics = counted(ids.len(), "group");
+        let what = format!("delete consumer group {name:?} of {topics} in {cluster}");
+        audit_change(&what, deleting).await
+    }
+
     /// Returns whether the broker's cluster has any consumer group, and what it is to look up.
     pub(crate) async fn report_extents(
         self,
@@ -302,6 +329,35 @@ impl ConsumerGroups<'_> {
         }
         self.leader.ask(calls::extents(topics)).await
     }
+}
+
+/// The commands that delete some consumer groups of one name, if all of them can be deleted.
+fn deletions(
+    state: &State,
+    cluster: ClusterId,
+    name: &str,
+    ids: &BTreeSet<GroupId>,
+) -> Result<Vec<Command>> {
+    let mut commands = Vec::new();
+    for &id in ids {
+        let group = state
+            .group(id)
+            .and_then(|group| state.as_consumer_group(group))
+            .filter(|group| group.topic.cluster == cluster && group.name == name);
+        let Some(group) = group else {
+            return Err(ServiceError::Harmful(format!(
+                "consumer group {name:?} was deleted or created again in the meantime; nothing was deleted"
+            )));
+        };
+        if state.consumers(id).next().is_some() {
+            return Err(ServiceError::Harmful(format!(
+                "consumer group {name:?} has members in group {:?}; stop them first. Nothing was deleted",
+                group.topic.name
+            )));
+        }
+        commands.push(Command::delete_consumers(group, false));
+    }
+    Ok(commands)
 }
 
 /// Refuses an offset whose record has been deleted. An offset may lie beyond the reported end, which trails the log.

@@ -14,12 +14,13 @@ use frontend::server::http::shared::Changed;
 use http::Uri;
 use placement_model::ConsumptionChange;
 use rest_types::consumers::{
-    CommittedOffsets, ConsumerGroupView, ConsumerGroups, Eviction, ExactReset, MovedOffsets,
-    OffsetReset, OffsetStore,
+    CommittedOffsets, ConsumerGroupIds, ConsumerGroupView, ConsumerGroups, Eviction, ExactReset,
+    MovedOffsets, OffsetReset, OffsetStore,
 };
 
 const HINT_RESET: &str = "send {\"to\": {\"offset\": 7}, \"shard\": 0}; `to` can also be \"earliest\", \"latest\" or hold time_ms or skip";
 const HINT_EXACT: &str = "send {\"id\": 2, \"offsets\": [{\"shard\": 0, \"offset\": 7}]}";
+const HINT_DELETE: &str = "send {\"ids\": [2, 3]}, as the list of consumer groups shows them";
 const HINT_EVICT: &str = "send {\"member\": 7}";
 const HINT_SETTINGS: &str = "send {\"poll_limit_ms\": 600000, \"expiry_ms\": 0}";
 const HINT_STORE: &str =
@@ -101,6 +102,17 @@ pub(crate) fn routes() -> Api<Shared> {
                 "delete_consumer_group",
                 "Deletes a consumer group that has no members.",
             )
+            .returns::<Changed>(200),
+        )
+        .post(
+            "/v1/clusters/{cluster}/consumers/{consumer}/delete",
+            delete_all,
+            about(
+                "delete_consumer_groups",
+                "Deletes a consumer group in several groups. Nothing is deleted if it has members \
+                 in one of them, or no longer has one of the ids.",
+            )
+            .takes::<ConsumerGroupIds>(HINT_DELETE)
             .returns::<Changed>(200),
         )
         .get(
@@ -216,6 +228,17 @@ async fn delete(State(shared): State<Shared>, names: Names) -> Result<Json<Chang
     Ok(Changed::at(
         shared.services().consumer_groups().delete(&name).await?,
     ))
+}
+
+async fn delete_all(
+    State(shared): State<Shared>,
+    names: Named<(String, String)>,
+    request: Request,
+) -> Result<Json<Changed>, ApiError> {
+    let (cluster, name) = in_cluster(names)?;
+    let ConsumerGroupIds { ids } = shared.body(request, HINT_DELETE).await?;
+    let groups = shared.services().consumer_groups();
+    Ok(Changed::at(groups.delete_all(&cluster, &name, ids).await?))
 }
 
 async fn get_offsets(

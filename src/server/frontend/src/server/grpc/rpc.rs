@@ -254,7 +254,7 @@ rpcs! {
         USER: get_status_history follow_events check_member log_out;
         READ: get_cluster get_cluster_health list_intents preview_recovery list_consumer_groups get_consumer_group;
         ADMIN: reset_consumer_group update_consumer_group evict_consumer delete_consumer_group;
-        ADMIN: reset_consumer_group_exactly preview_group_change;
+        ADMIN: reset_consumer_group_exactly delete_consumer_groups preview_group_change;
         ROOT: list_audit get_config get_log_level set_log_level raise_data_format set_cluster_access;
         // Unlike `LeaseLeases`, it shows the leases of other users.
         ROOT: list_leases;
