@@ -112,3 +112,51 @@ fn consumer_group_is_deleted_in_all_topics_or_in_none() -> Result<()> {
     ensure!(!left["consumers"][2].is_null(), "{left}");
     browser.sees(&["It has members in orders", "Nothing was deleted"])
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn open_dialog_spares_a_topic_that_was_created_again() -> Result<()> {
+    let fixture = Fixture::small(3, 1)?;
+    let topic = format!("{FLEET}/groups/orders");
+    let browser = Browser::open(&fixture.url()?)?;
+    for (action, field, value, button) in [
+        ("Delete", "repeated", "orders", "Delete topic"),
+        ("Edit", "priority", "7", "Save"),
+    ] {
+        browser.go("groups")?;
+        browser.sees(&["New topic"])?;
+        browser.click("orders")?;
+        browser.click(action)?;
+        browser.fill(field, value)?;
+        fixture.delete(&topic)?;
+        fixture.brokers.create_group("orders", 1)?;
+        browser.click(button)?;
+        browser.sees(&["was deleted and created again"])?;
+        ensure!(fixture.get(&topic)?["policy"]["priority"] == 0);
+        browser.click("Cancel")?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn dialogs_name_what_depends_on_the_thing() -> Result<()> {
+    let fixture = Fixture::small(3, 1)?;
+    fixture.commit("orders", 0)?;
+    fixture.post("/v1/roles", r#"{"name":"app"}"#)?;
+    fixture.post("/v1/users", r#"{"name":"ann"}"#)?;
+    fixture.put("/v1/users/ann/roles/app", "")?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("groups?group=orders")?;
+    browser.click("Delete")?;
+    browser.sees(&["Delete orders?", "billing (0 members)"])?;
+    browser.click("Cancel")?;
+    browser.go("users")?;
+    browser.click_near("none", "Delete")?;
+    browser.sees(&["These users have the role app: ann"])?;
+    fixture.put("/v1/roles/app/permissions?access=read&prefix=a", "")?;
+    browser.click("Delete")?;
+    browser.sees(&["The role has changed"])?;
+    ensure!(fixture.get("/v1/roles/app")?["name"] == "app");
+    Ok(())
+}

@@ -16,7 +16,8 @@ const UNDERSTOOD = 'understood';
  * comes of it has to be seen. The second argument of `run` has only the fields that were edited. `preview` gets the
  * form and a function that says whether the question may be confirmed, and returns an element that stands below the
  * fields. `review` gets the same as `run`, and resolves with the `meanings` and the `harms` of the answers, as
- * sentences. If there are any, they are shown, and `run` needs a second confirmation.
+ * sentences. If there are any, they are shown, and `run` needs a second confirmation. `check` comes before both, and
+ * throws if the subject of the question is no longer the one that was shown.
  */
 export function ask({ title, text, fields = [], confirm, danger = false, run, preview = null, ...more }, signal) {
     return new Promise((resolve) => {
@@ -55,6 +56,7 @@ export function ask({ title, text, fields = [], confirm, danger = false, run, pr
                 delete given[UNDERSTOOD];
                 const changes = Object.entries(given).filter(([name, value]) => value !== initial[name]);
                 const edited = Object.fromEntries(changes);
+                await more.check?.();
                 if (!(await review(given, edited))) {
                     hold(false);
                     return;

@@ -9,6 +9,7 @@ import { facts, intentNotice, link, mark, notice } from '../parts.js';
 import { isDown } from '../problems.js';
 import { to } from '../visit.js';
 import { bytes, clock, count, plural, span } from '../words.js';
+import { unchanged } from './safeguards.js';
 
 export const KINDS = {
     serving: 'good',
@@ -152,6 +153,7 @@ function removal(node, base) {
         fields: node.replicas > 0 ? [{ name: 'force', label: 'Force', kind: 'checkbox' }] : [],
         confirm: 'Remove',
         danger: true,
+        check: unchanged(base, { epoch: node.epoch }, `${called(node)} has registered again`),
         run: ({ force }) => change('DELETE', force ? `${base}?force` : base),
     };
 }

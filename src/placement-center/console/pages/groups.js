@@ -10,12 +10,12 @@ import { listing, searchField } from '../listing.js';
 import { facts, intentNotice, link, mark, section } from '../parts.js';
 import { PROBLEMS } from '../problems.js';
 import { to } from '../visit.js';
-import { count, plural } from '../words.js';
+import { count, listed, plural } from '../words.js';
 import { consumerSection, loadConsumers } from './consumers.js';
 import { described, fields, policyOf } from './policy.js';
 import { loadRanges, rangeSection } from './ranges.js';
 import { describedRules, editingRules } from './rules.js';
-import { previewChange } from './safeguards.js';
+import { dependents, previewChange, sameTopic } from './safeguards.js';
 import { groupSettings } from './settings.js';
 import { shardCount } from './shards.js';
 import { dataFigures, loadData, partitionSection, sizeColumn } from './topic.js';
@@ -177,6 +177,13 @@ function makingAssignment(visit) {
     };
 }
 
+/** The consumer groups that go with a topic. */
+async function readers(name, visit) {
+    const all = await visit.all(`${visit.cluster}/consumers${query({ group: name, limit: 1_000 })}`, 'consumers');
+    const names = all.map((one) => `${one.name} (${plural(one.members.length, 'member')})`);
+    return [all.length > 0 && `The offsets of these consumer groups are deleted too: ${listed(names)}.`];
+}
+
 function tools(group, visit) {
     const { name, policy, mode, rules, elastic } = group;
     const size = shardCount(group);
@@ -202,6 +209,7 @@ function tools(group, visit) {
         text: 'Replicas are added, moved or removed until all partitions match the policy.',
         fields: [...growth, ...(mode === 'assignment' ? [] : fields(policy))],
         confirm: 'Save',
+        check: sameTopic(base, group),
         review: (given, edited) => previewChange(base, update(given, edited)),
         // Refused if somebody else has changed the policy meanwhile.
         run: (given, edited) => change('PATCH', base, update(given, edited)),
@@ -212,12 +220,13 @@ function tools(group, visit) {
         fields: [repeat(name)],
         confirm: mode === 'assignment' ? 'Delete assignment group' : 'Delete topic',
         danger: true,
-        run: () => change('DELETE', base),
+        preview: mode === 'assignment' ? null : dependents(() => readers(name, visit)),
+        run: () => change('DELETE', `${base}?id=${group.id}`),
         goOn: () => visit.filter({ group: undefined }),
     };
     return [
         act('Edit', revision, `${name} was changed.`),
-        act('Rules', editingRules(name, base, rules), `The rules of ${name} were changed.`),
+        act('Rules', { ...editingRules(name, base, rules), check: revision.check }, `The rules of ${name} were changed.`),
         act('Delete', removal, `${name} was deleted.`, { kind: 'danger' }),
     ];
 }

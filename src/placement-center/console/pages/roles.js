@@ -1,10 +1,12 @@
 // Roles: what users may do with which keys.
 
-import { change, path, post } from '../api.js';
+import { change, get, path, post } from '../api.js';
 import { escaped, legible, name as nameOf } from '../bytes.js';
 import { h } from '../dom.js';
 import { mark } from '../parts.js';
 import { table } from '../table.js';
+import { listed } from '../words.js';
+import { dependents, unchanged } from './safeguards.js';
 
 const ACCESS = { readwrite: 'read and write', read: 'read', write: 'write' };
 
@@ -27,7 +29,7 @@ export function roleTable(roles, act) {
         columns: [
             { name: 'Name', cell: ({ name }) => h('b', null, name) },
             { name: 'Permissions', cell: (role) => allowed(role, act) },
-            { name: '', align: 'tools', cell: ({ name }) => name !== ROOT && roleTools(name, act) },
+            { name: '', align: 'tools', cell: (role) => role.name !== ROOT && roleTools(role, act) },
         ],
     });
 }
@@ -44,6 +46,7 @@ function allowed({ name, permissions, clusters = {} }, act) {
             text: described(permission),
             confirm: 'Revoke',
             danger: true,
+            preview: dependents(() => holders(name)),
             run: () => change('DELETE', path`/v1/roles/${name}/permissions` + keysOf(permission)),
         };
         const take = 'Revoke this permission';
@@ -53,7 +56,13 @@ function allowed({ name, permissions, clusters = {} }, act) {
     return h('ul', null, permissions.map(one), grants);
 }
 
-function roleTools(name, act) {
+async function holders(role) {
+    const { users } = await get('/v1/users');
+    const names = users.filter(({ roles }) => roles.includes(role)).map(({ name }) => name);
+    return [names.length > 0 && `These users have the role ${role}: ${listed(names)}.`];
+}
+
+function roleTools({ name, permissions, clusters }, act) {
     const allow = {
         title: `Grant a permission to ${name}`,
         fields: [
@@ -71,6 +80,8 @@ function roleTools(name, act) {
         text: 'Its users lose its permissions.',
         confirm: 'Delete',
         danger: true,
+        preview: dependents(() => holders(name)),
+        check: unchanged(path`/v1/roles/${name}`, { permissions, clusters }, 'The role has changed'),
         run: () => change('DELETE', path`/v1/roles/${name}`),
     };
     return [

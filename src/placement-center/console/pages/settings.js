@@ -9,7 +9,7 @@ import { facts, mark, notice, prose, section } from '../parts.js';
 import { table } from '../table.js';
 import { withTerms } from '../terms.js';
 import { count, plural, span } from '../words.js';
-import { previewChange } from './safeguards.js';
+import { previewChange, sameTopic } from './safeguards.js';
 
 const MINUTE_MS = 60_000;
 const REPLACED_AT_ONCE = 'a broker’s replicas are replaced as soon as it is down, even for a restart';
@@ -51,7 +51,7 @@ export default {
 /** The settings of the group at the URL `path`. */
 export function groupSettings(group, path, visit) {
     const { settings: values = {}, settings_version: version = 0, setting_warnings: warnings = [] } = group;
-    const config = { values, version, path, isGroup: true };
+    const config = { values, version, path, isGroup: true, check: sameTopic(path, group) };
     return section(
         'Settings',
         acting(visit)('New setting', setting(config), told),
@@ -75,6 +75,7 @@ function settingTable(config, visit) {
             : 'The brokers fall back to their built-in default.',
         confirm: 'Remove setting',
         danger: true,
+        check: config.check,
         run: () => tell(config, { [name]: null }),
     });
     return table({
@@ -121,6 +122,7 @@ function setting(config, name, value = '') {
         text: 'The brokers define which settings exist and what they do.',
         fields: name ? [field] : [{ name: 'setting', label: 'Name', required: true }, field],
         confirm: 'Save',
+        check: config.check,
         review: ({ setting: named = name, value: next }) => {
             if (!name && Object.hasOwn(config.values, named)) throw new Error(`${named} exists. Edit it instead.`);
             return config.isGroup ? previewChange(config.path, { settings: { [named]: next } }) : {};

@@ -1,12 +1,14 @@
 // Who may come in, and what they may do.
 
-import { change, path, post } from '../api.js';
+import { change, get, path, post, user as signedIn } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { notice, section } from '../parts.js';
 import { table } from '../table.js';
+import { listed } from '../words.js';
 import { called } from './broker.js';
 import { ROOT, newRole, roleTable } from './roles.js';
+import { dependents, unchanged } from './safeguards.js';
 
 const OPEN = {
     title: 'Disable authentication?',
@@ -159,12 +161,24 @@ function userTable(users, roles, act) {
     });
 }
 
+/** The running brokers that log in as a user, and this tab if it does. */
+async function logins(name) {
+    const { clusters } = await get('/v1/clusters');
+    const lines = clusters.map(async ({ cluster }) => {
+        const { nodes } = await get(path`/v1/clusters/${cluster}/nodes`);
+        const names = nodes.filter((node) => node.user === name && RUNNING.includes(node.state)).map(called);
+        return names.length > 0 && `These brokers of ${cluster} log in as ${name}, and may stop: ${listed(names)}.`;
+    });
+    return [name === signedIn() && `You are signed in as ${name}.`, ...(await Promise.all(lines))];
+}
+
 /** A role that a user has, with the way to take it. */
 function held(name, role, act) {
     const question = {
         title: `Revoke role ${role} from ${name}?`,
         confirm: 'Revoke',
         danger: true,
+        preview: dependents(() => logins(name)),
         run: () => change('DELETE', path`/v1/users/${name}/roles/${role}`),
     };
     const take = `Revoke ${role} from ${name}`;
@@ -186,12 +200,15 @@ function userTools({ name, roles: own }, roles, act) {
         // An empty one would take the old one away and leave only certificates.
         fields: [{ ...password(), required: true }],
         confirm: 'Set',
+        preview: dependents(() => logins(name)),
         run: (body) => change('PUT', path`/v1/users/${name}/password`, body),
     };
     const remove = {
         title: `Delete user ${name}?`,
         confirm: 'Delete',
         danger: true,
+        preview: dependents(() => logins(name)),
+        check: unchanged(path`/v1/users/${name}`, { roles: own }, 'The user’s roles have changed'),
         run: () => change('DELETE', path`/v1/users/${name}`),
     };
     return [

@@ -45,6 +45,11 @@ const WARNINGS: Parameter = Parameter::new(
     Values::Flag,
     "Adds warnings of settings that are probably mistakes.",
 );
+const ID: Parameter = Parameter::new(
+    "id",
+    Values::Number(0, u32::MAX as u64),
+    "Deletes the group only if it has this id. A group that is created again gets another.",
+);
 const NEW: Parameter = Parameter::new(
     "new",
     Values::Flag,
@@ -134,7 +139,9 @@ pub(crate) fn routes() -> Api<Shared> {
         .delete(
             group,
             delete,
-            about("delete_group", "Deletes a group with its shards.").returns::<Changed>(200),
+            about("delete_group", "Deletes a group with its shards.")
+                .query(&[ID])
+                .returns::<Changed>(200),
         )
 }
 
@@ -308,9 +315,13 @@ async fn set_rules(
 async fn delete(
     State(shared): State<Shared>,
     name: Named<(String, String)>,
+    query: Query,
 ) -> Result<Json<Changed>, ApiError> {
+    let id = query.number(ID)?;
     let ((cluster, name), groups) = (in_cluster(name)?, shared.services().groups());
-    Ok(Changed::at(groups.delete(&cluster, &name).await?))
+    Ok(Changed::at(
+        groups.delete_expecting(&cluster, &name, id).await?,
+    ))
 }
 
 async fn create_many(

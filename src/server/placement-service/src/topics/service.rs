@@ -8,7 +8,7 @@ use crate::clusters::service::Clusters;
 use crate::controller::bookings::Booking;
 use crate::leader::Leader;
 use crate::load::service::Load;
-use crate::names::{ClusterName, find_group};
+use crate::names::{ClusterName, find_group, replaced};
 use crate::shards::counts::count_shards;
 use crate::store::Store;
 use crate::{Page, Placement, Result, Versioned};
@@ -292,8 +292,21 @@ impl<'a> Groups<'a> {
     }
 
     pub async fn delete(self, cluster: &ClusterName, name: &str) -> Result<u64> {
+        self.delete_expecting(cluster, name, None).await
+    }
+
+    /// Deletes a group, unless it has another `id`, as one that was created again has.
+    pub async fn delete_expecting(
+        self,
+        cluster: &ClusterName,
+        name: &str,
+        id: Option<u64>,
+    ) -> Result<u64> {
         let command = |state: &State, cluster| {
             let group = find_group(state, cluster, name)?.id;
+            if id.is_some_and(|id| id != u64::from(group.0)) {
+                return Err(replaced(format_args!("group {name:?}")));
+            }
             Ok(Command::DeleteGroup { group })
         };
         let what = format!("delete group {name:?} of {cluster}");
