@@ -160,3 +160,34 @@ fn dialogs_name_what_depends_on_the_thing() -> Result<()> {
     ensure!(fixture.get("/v1/roles/app")?["name"] == "app");
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn url_alone_decides_the_cluster() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        fixture.post("/v1/clusters", r#"{"kind":"a","name":"second"}"#)?;
+        for name in ["b", "second"] {
+            let values = json!({ "values": { "owner": format!("team {name}") } });
+            fixture.patch(
+                &format!("/v1/clusters/a:{name}/config"),
+                &values.to_string(),
+            )?;
+        }
+        browser.go("settings")?;
+        browser.sees(&["team b"])?;
+        browser.read(
+            "const selector = document.querySelector('#head select');
+            selector.value = 'a:second';
+            selector.dispatchEvent(new Event('change'));",
+        )?;
+        browser.sees(&["team second"])?;
+        browser.back()?;
+        browser.sees(&["team b"])?;
+        browser.has("#head option[value='a:b']:checked")?;
+        browser.click("Moves")?;
+        browser.confirm("", "Pause moves", "Pause")?;
+        ensure!(fixture.get("/v1/clusters/a:b")?["moves_paused"] == true);
+        ensure!(fixture.get("/v1/clusters/a:second")?["moves_paused"] == false);
+        Ok(())
+    })
+}

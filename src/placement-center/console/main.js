@@ -68,16 +68,23 @@ function drawTools() {
     const go = (cluster) => {
         location.hash = `#/${name}${api.query({ cluster })}`;
     };
-    const names = clusters.map(({ cluster }) => [cluster, cluster]);
+    const all = new Set([...clusters.map(({ cluster }) => cluster), values.cluster].filter(Boolean));
+    const names = [...all].map((cluster) => [cluster, cluster]);
     const isWanted = PAGES[name]?.ofBrokers && names.length > 0;
     show(frame.tools, isWanted && choice('Cluster', names, values.cluster ?? names[0][0], go));
+}
+
+/** Writes the default cluster into an address that lacks one, so that its history entry and its links keep that one. */
+function pinCluster() {
+    const { name, values } = address();
+    if (!PAGES[name]?.ofBrokers || values.cluster || clusters.length === 0) return;
+    history.replaceState(null, '', to(name, { ...values, cluster: clusters[0].cluster }));
 }
 
 async function travel() {
     trips += 1;
     const trip = trips;
-    const { name, values } = address();
-    const page = PAGES[name];
+    const page = PAGES[address().name];
     if (!page) {
         location.replace(to('overview'));
         return;
@@ -95,8 +102,10 @@ async function travel() {
     if (page.ofBrokers) await learning;
     // Somebody may have gone on meanwhile.
     if (trip !== trips) return;
+    pinCluster();
+    draw();
     drawTools();
-    visit = new Visit(page, frame.place, { ...values, cluster: values.cluster ?? clusters[0]?.cluster });
+    visit = new Visit(page, frame.place, address().values);
     visit.stay();
 }
 
@@ -113,6 +122,7 @@ async function welcome(reason) {
 frame.build();
 document.addEventListener('who', (event) => welcome(event.detail));
 window.addEventListener('hashchange', async () => {
+    pinCluster();
     const { name, values } = address();
     if (visit?.isAt(PAGES[name], values)) {
         const before = frame.about();

@@ -128,6 +128,7 @@ export class Visit {
         const { clusters, incomplete } = await this.get('/v1/clusters');
         this.#hidesClusters = incomplete;
         this.values.cluster = clusters[0]?.cluster;
+        if (this.values.cluster) history.replaceState(null, '', this.at());
         return clusters.length > 0;
     }
 
@@ -185,13 +186,13 @@ export class Visit {
     }
 
     /** Whether an address is one of this page, about the same brokers. */
-    isAt(page, { cluster = this.values.cluster }) {
-        return page === this.#page && cluster === this.values.cluster;
+    isAt(page, { cluster }) {
+        return page === this.#page && (!page.ofBrokers || cluster === this.values.cluster);
     }
 
     /** Somebody has followed a link to another part of this page. */
     follow(values) {
-        this.values = { cluster: this.values.cluster, ...values };
+        this.values = values;
         return this.refresh();
     }
 
