@@ -191,3 +191,45 @@ fn url_alone_decides_the_cluster() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn untouched_form_grants_nothing() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        fixture.post("/v1/users", r#"{"name":"ann"}"#)?;
+        fixture.post("/v1/roles", r#"{"name":"app"}"#)?;
+        browser.go("users")?;
+        browser.click("Grant role")?;
+        browser.click("Grant")?;
+        browser.has("dialog[open] [name=role]:invalid")?;
+        browser.click("Cancel")?;
+        browser.click("Grant")?;
+        browser.has("dialog[open] [name=access]:invalid")?;
+        browser.fill("access", "read")?;
+        browser.click("Grant")?;
+        browser.sees(&["Either enter a key prefix"])?;
+        ensure!(fixture.get("/v1/users/ann")?["roles"][0].is_null());
+        ensure!(fixture.get("/v1/roles/app")?["permissions"][0].is_null());
+        browser.fill("all", "")?;
+        browser.click("Grant")?;
+        browser.sees(&["read all keys"])
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn granting_write_keeps_read() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        fixture.post("/v1/roles", r#"{"name":"app"}"#)?;
+        fixture.put("/v1/roles/app/permissions?access=read&prefix=app/", "")?;
+        browser.go("users")?;
+        browser.click("Grant")?;
+        browser.fill("access", "write")?;
+        browser.fill("prefix", "app/")?;
+        browser.click("Grant")?;
+        browser.closed()?;
+        let role = fixture.get("/v1/roles/app")?;
+        ensure!(role["permissions"][0]["access"] == "readwrite", "{role}");
+        Ok(())
+    })
+}

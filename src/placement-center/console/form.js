@@ -52,6 +52,11 @@ export function number(name, label, value, others) {
     return { name, label, value, kind: 'number', min: 1, required: true, ...others };
 }
 
+/** A choice that has to be made: no option is preselected. */
+export function oneOf(name, label, options) {
+    return { name, label, options: [['', 'Choose …'], ...options], required: true };
+}
+
 /** A field that has to repeat a name, for what nobody should do by mistake. */
 export function repeat(text) {
     // Each character by its number, so that none means anything in a pattern.

@@ -21,6 +21,7 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
     browser.click("Add")?;
     browser.closed()?;
     browser.click("Grant")?;
+    browser.fill("access", "readwrite")?;
     browser.fill("prefix", "app/")?;
     browser.click("Grant")?;
     browser.closed()?;

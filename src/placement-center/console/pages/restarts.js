@@ -111,6 +111,7 @@ function starting(visit) {
             number('minutes', 'Timeout per broker (minutes)', 10, { max: 1_440 }),
         ],
         confirm: 'Start',
+        review: ({ nodes }) => ({ meanings: /\d/.test(nodes) ? [] : ['every serving broker will be restarted'] }),
         run: ({ nodes, minutes }) => {
             const chosen = nodes.split(/[, ]+/).filter(Boolean).map(Number);
             return post(`${visit.cluster}/restarts`, { nodes: chosen, node_timeout_ms: Number(minutes) * 60_000 });

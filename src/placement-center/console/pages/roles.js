@@ -3,6 +3,7 @@
 import { change, get, path, post } from '../api.js';
 import { escaped, legible, name as nameOf } from '../bytes.js';
 import { h } from '../dom.js';
+import { oneOf } from '../form.js';
 import { mark } from '../parts.js';
 import { table } from '../table.js';
 import { listed } from '../words.js';
@@ -65,13 +66,20 @@ async function holders(role) {
 function roleTools({ name, permissions, clusters }, act) {
     const allow = {
         title: `Grant a permission to ${name}`,
+        text: 'It adds to the access that the role has to these keys.',
         fields: [
-            { name: 'access', label: 'Access', options: Object.entries(ACCESS) },
-            { name: 'prefix', label: 'Key prefix', hint: 'Empty: all keys' },
+            oneOf('access', 'Access', Object.entries(ACCESS)),
+            { name: 'prefix', label: 'Key prefix' },
+            { name: 'all', label: 'All keys', kind: 'checkbox' },
         ],
         confirm: 'Grant',
-        run: ({ access: kind, prefix }) => {
-            const keys = `?access=${kind}&prefix=${encodeURIComponent(prefix)}`;
+        run: async ({ access: kind, prefix, all }) => {
+            if (all === Boolean(prefix)) throw new Error('Either enter a key prefix, or tick “All keys”.');
+            // The center replaces the access to the same keys.
+            const { permissions: current } = await get(path`/v1/roles/${name}`);
+            const same = current.find((one) => (all ? isForAllKeys(one) : one.prefix && one.key === prefix));
+            const both = same && same.access !== kind ? 'readwrite' : kind;
+            const keys = `?access=${both}&prefix=${encodeURIComponent(prefix)}`;
             return change('PUT', path`/v1/roles/${name}/permissions` + keys);
         },
     };
@@ -90,9 +98,13 @@ function roleTools({ name, permissions, clusters }, act) {
     ];
 }
 
+function isForAllKeys({ key, range_end: end }) {
+    return key === '\0' && end.key === '\0';
+}
+
 function described(permission) {
-    const { access: kind, key, range_end: end, prefix } = permission;
-    if (key === '\0' && end.key === '\0') return h('span', null, ACCESS[kind], ' all keys');
+    const { access: kind, range_end: end, prefix } = permission;
+    if (isForAllKeys(permission)) return h('span', null, ACCESS[kind], ' all keys');
     const first = legible(permission);
     if (end.key === '\0') return h('span', null, ACCESS[kind], ' ', h('code', null, first), ' and all later keys');
     if (prefix) return h('span', null, ACCESS[kind], ' ', h('code', null, `${first}*`));

@@ -3,6 +3,7 @@
 import { change, get, path, post, user as signedIn } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
+import { oneOf } from '../form.js';
 import { notice, section } from '../parts.js';
 import { table } from '../table.js';
 import { listed } from '../words.js';
@@ -190,7 +191,7 @@ function userTools({ name, roles: own }, roles, act) {
     const others = [...new Set([ROOT, ...roles.map((role) => role.name)])].filter((role) => !own.includes(role));
     const give = {
         title: `Grant a role to ${name}`,
-        fields: [{ name: 'role', label: 'Role', options: others.map((role) => [role, role]) }],
+        fields: [oneOf('role', 'Role', others.map((role) => [role, role]))],
         confirm: 'Grant',
         run: ({ role }) => change('PUT', path`/v1/users/${name}/roles/${role}`),
     };
