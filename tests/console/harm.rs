@@ -233,3 +233,19 @@ fn granting_write_keeps_read() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn new_key_is_stored_as_typed() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        browser.go("keys")?;
+        browser.click("New key")?;
+        browser.fill("key", "base64:aGVsbG8=")?;
+        browser.fill("value", "as typed")?;
+        browser.click("Create")?;
+        browser.closed()?;
+        let keys = fixture.get("/v1/kv?prefix=")?;
+        ensure!(keys["items"][0]["key"] == "base64:aGVsbG8=", "{keys}");
+        browser.sees(&["as typed"])
+    })
+}

@@ -19,6 +19,11 @@ export function name({ key, key_base64: base64 }) {
     return key !== undefined && !key.startsWith(BINARY) ? key : BINARY + base64;
 }
 
+/** The same for a key that a user has typed. */
+export function nameOfText(key) {
+    return name({ key, key_base64: btoa(String.fromCharCode(...new TextEncoder().encode(key))) });
+}
+
 /** A key of that name in a path of the HTTP API. */
 export function escaped(named) {
     if (!named.startsWith(BINARY)) return encodeURIComponent(named);

@@ -1,7 +1,7 @@
 // One key: its value, the versions before, and how it is changed while others may change it too.
 
 import { change, query, write } from '../api.js';
-import { dump, escaped, indented, legible, raw } from '../bytes.js';
+import { dump, escaped, indented, legible, nameOfText, raw } from '../bytes.js';
 import { detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
@@ -104,7 +104,8 @@ export function writing(visit, named, item) {
             ? [value]
             : [{ name: 'key', label: 'Key', value: named, required: true }, value, LABELS_FIELD, ...DEADLINE_FIELDS],
         confirm: item ? 'Save' : 'Create',
-        async run({ key = named, value: text, ...entered }) {
+        async run({ key: typed, value: text, ...entered }) {
+            const key = item ? named : nameOfText(typed);
             // A plain put would take the labels, the deadline and the lease off. `only_value` needs data format 6.
             const kept = item?.labels || (item && deadlineOf(item)) ? { only_value: true } : { lease: item?.lease };
             const added = parametersOf(entered).join('&');
