@@ -18,6 +18,7 @@ mod pages;
 mod peers;
 mod proxy;
 mod topics;
+mod truth;
 
 use anyhow::Result;
 use browser::Browser;

@@ -7,6 +7,16 @@ export const ROOT = location.pathname.replace(/\/$/, '');
 const TOKEN = `placement-token${ROOT}`;
 const USER = `placement-user${ROOT}`;
 
+/** How long a response may take. The center gives up on a request sooner, so silence means that the member hangs. */
+const READ_TIMEOUT_MS = 20_000;
+const CHANGE_TIMEOUT_MS = 90_000;
+
+/** Ends a request with `signal`, or after its time. */
+function limited(signal, method = 'GET') {
+    const timeout = AbortSignal.timeout(method === 'GET' ? READ_TIMEOUT_MS : CHANGE_TIMEOUT_MS);
+    return signal ? AbortSignal.any([signal, timeout]) : timeout;
+}
+
 /** What the server refused, or that it did not answer. */
 export class Refused extends Error {
     constructor(status, body) {
@@ -85,7 +95,7 @@ export function asNumber(value) {
 }
 
 async function ask(path, options) {
-    return parsed(await send(path, options), path, options.method);
+    return parsed(await send(path, { ...options, signal: limited(options.signal, options.method) }), path, options.method);
 }
 
 async function parsed(response, path, method) {
@@ -106,7 +116,7 @@ export function get(path, signal) {
 
 /** Like `get`, but a member without a leader answers from its own state. `onAge` then gets its age; NaN: unknown. */
 export async function getLastKnown(path, signal, onAge) {
-    const response = await send(path, { signal, headers: { 'placement-last-known': 'true' } });
+    const response = await send(path, { signal: limited(signal), headers: { 'placement-last-known': 'true' } });
     const age = response.headers.get('placement-state-age-ms');
     if (response.ok && age) onAge?.(Number(age));
     return parsed(response, path);
@@ -114,7 +124,10 @@ export async function getLastKnown(path, signal, onAge) {
 
 /** Saves a response as a file, and returns its name. A plain link could not carry the token. */
 export async function download(path) {
-    const response = await send(path);
+    // Only the start has a time limit, since a large file takes long.
+    const late = new AbortController();
+    const timer = setTimeout(() => late.abort(new DOMException('', 'TimeoutError')), CHANGE_TIMEOUT_MS);
+    const response = await send(path, { signal: late.signal }).finally(() => clearTimeout(timer));
     if (!response.ok) return parsed(response, path);
     const file = await response.blob().catch(() => Promise.reject(new Error('The download was interrupted.')));
     const link = document.createElement('a');

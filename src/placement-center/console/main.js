@@ -133,7 +133,11 @@ window.addEventListener('hashchange', async () => {
     await travel();
     frame.title.focus();
 });
+let wasSilent = false;
 pulse.subscribe(() => {
+    // The page's own request may hang for longer.
+    if (wasSilent !== pulse.isSilent()) visit?.draw();
+    wasSilent = pulse.isSilent();
     if (pulse.trouble?.asksWho) welcome(pulse.trouble);
     draw();
 });

@@ -4,6 +4,8 @@
 import { get } from './api.js';
 
 const EVERY_MS = 2_000;
+/** Longer than a member waits for the status of the others. */
+const TIMEOUT_MS = 8_000;
 /** Samples that are kept: five minutes. */
 const KEPT = 150;
 
@@ -32,7 +34,7 @@ export async function start() {
 /** Looks once. */
 export async function look() {
     try {
-        const { members } = await get('/v1/status?all=true');
+        const { members } = await get('/v1/status?all=true', AbortSignal.timeout(TIMEOUT_MS));
         samples.push({ time: performance.now(), members });
         samples.splice(0, samples.length - KEPT);
         trouble = null;
@@ -40,6 +42,11 @@ export async function look() {
         trouble = error;
     }
     for (const listener of listeners) listener();
+}
+
+/** Whether the member that serves the console does not answer. */
+export function isSilent() {
+    return trouble?.code === 'unreachable';
 }
 
 /** The newest sample, if there is one. */

@@ -6,6 +6,8 @@ import { Refused, send } from './api.js';
 /** Pause before another attempt; it doubles up to the longest. */
 const PAUSE_MS = 1_000;
 const PAUSE_MS_MAX = 15_000;
+/** An idle stream has a sign of life every 15 seconds. One that misses two is opened again. */
+const SILENCE_MS_MAX = 35_000;
 
 /**
  * Calls `told({ name, id, data })` for each event until `signal` is aborted, and `state(word, error)` when the stream
@@ -19,13 +21,22 @@ export async function follow({ signal, after, told, state }) {
         const quiet = new AbortController();
         const hide = () => document.hidden && quiet.abort();
         document.addEventListener('visibilitychange', hide);
+        let timer;
+        const alive = () => {
+            clearTimeout(timer);
+            timer = setTimeout(() => {
+                state('waiting');
+                quiet.abort();
+            }, SILENCE_MS_MAX);
+        };
+        alive();
         try {
             const headers = { accept: 'text/event-stream', ...(last ? { 'last-event-id': last } : {}) };
             const response = await send('/v1/events', { headers, signal: AbortSignal.any([signal, quiet.signal]) });
             if (!response.ok) throw new Refused(response.status, await response.json());
             state('live');
             pause = PAUSE_MS;
-            for await (const event of events(response.body)) {
+            for await (const event of events(response.body, alive)) {
                 last = event.id || last;
                 told(event);
             }
@@ -34,6 +45,7 @@ export async function follow({ signal, after, told, state }) {
             if (signal.aborted) return;
             if (error.name !== 'AbortError') state('waiting', error);
         } finally {
+            clearTimeout(timer);
             document.removeEventListener('visibilitychange', hide);
         }
         await seen(signal);
@@ -51,12 +63,13 @@ function seen(signal) {
     });
 }
 
-async function* events(body) {
+async function* events(body, alive) {
     const reader = body.pipeThrough(new TextDecoderStream()).getReader();
     let text = '';
     for (;;) {
         const { value, done } = await reader.read();
         if (done) return;
+        alive();
         const blocks = (text + value).split('\n\n');
         text = blocks.pop();
         yield* blocks.map(parsed).filter(Boolean);

@@ -4,6 +4,7 @@ import { getLastKnown, path, query } from './api.js';
 import { h, show } from './dom.js';
 import { loadNames, selectNames } from './names.js';
 import { loading, notice, problem } from './parts.js';
+import * as pulse from './pulse.js';
 import { span } from './words.js';
 
 export const NO_BROKERS =
@@ -136,15 +137,26 @@ export class Visit {
     draw() {
         if (this.signal.aborted) return;
         selectNames(this.#page.ofBrokers ? this.values.cluster : '');
+        this.#place.classList.toggle('outdated', this.isOutdated);
         show(this.#place, this.#warning(), this.#content());
         this.#markBusy();
     }
 
+    /** Whether what is shown may be out of date. */
+    get isOutdated() {
+        return pulse.isSilent() || Boolean(this.#failure) || this.#told?.age !== undefined;
+    }
+
+    /** Whether what is shown is the last known state of a member without a leader. */
+    #lacksLeader() {
+        const isRefused = ['no_leader', 'leader_changed', 'timed_out'].includes(this.#failure?.code);
+        return this.#failure ? isRefused && Boolean(this.#told?.data) : this.#told?.age !== undefined;
+    }
+
     /** Why what is shown is not current. */
     #warning() {
-        const lacksLeader = ['no_leader', 'leader_changed', 'timed_out'].includes(this.#failure?.code);
-        const isOutdated = this.#failure ? lacksLeader && this.#told?.data : this.#told?.age !== undefined;
-        if (!isOutdated) return this.#failure && problem(this.#failure);
+        if (pulse.isSilent()) return problem(pulse.trouble);
+        if (!this.#lacksLeader()) return this.#failure && problem(this.#failure);
         const age = (this.#told.age ?? 0) + performance.now() - this.#told.time;
         const when = Number.isNaN(age) ? 'from before its start' : `from ${span(age)} ago`;
         return notice('bad', `This member reaches no leader. This is its last known state, ${when}.`);

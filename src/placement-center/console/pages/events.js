@@ -31,6 +31,7 @@ export default {
 
     view(events, visit) {
         const { about = '' } = visit.values;
+        const isLive = events.live && !visit.isOutdated;
         const names = [...new Set(events.list.map(({ cluster }) => cluster).filter(Boolean))].sort();
         const { rows, next } = part(
             visit,
@@ -46,14 +47,14 @@ export default {
                 h(
                     'p',
                     { class: 'live', role: 'status' },
-                    mark(events.live ? 'live' : 'waiting', events.live ? 'good' : 'warn', events.problem),
+                    mark(isLive ? 'live' : 'waiting', isLive ? 'good' : 'warn', events.problem),
                 ),
             ),
             table({
                 label: 'Events, newest first',
                 rows,
                 key: ({ number }) => number,
-                none: events.live
+                none: isLive
                     ? 'No events since the center started. New events appear here live.'
                     : 'Waiting for the center …',
                 columns: [

@@ -115,6 +115,7 @@ function dim(text) {
 }
 
 function role({ member, status }) {
+    if (pulse.trouble) return mark('unknown');
     if (!status) return mark('no response', 'bad');
     if (member.id === pulse.leader()) return mark('leader', 'good');
     return mark(member.role === 'learner' ? 'learner' : 'follower');
