@@ -3,6 +3,7 @@
 
 import { Refused, send } from './api.js';
 
+const PATH = '/v1/events?restarts=true';
 /** Pause before another attempt; it doubles up to the longest. */
 const PAUSE_MS = 1_000;
 const PAUSE_MS_MAX = 15_000;
@@ -32,7 +33,7 @@ export async function follow({ signal, after, told, state }) {
         alive();
         try {
             const headers = { accept: 'text/event-stream', ...(last ? { 'last-event-id': last } : {}) };
-            const response = await send('/v1/events', { headers, signal: AbortSignal.any([signal, quiet.signal]) });
+            const response = await send(PATH, { headers, signal: AbortSignal.any([signal, quiet.signal]) });
             if (!response.ok) throw new Refused(response.status, await response.json());
             state('live');
             pause = PAUSE_MS;

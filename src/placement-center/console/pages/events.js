@@ -14,7 +14,7 @@ const KEPT = 500;
 /** The types of event by color. Routine ones have none. */
 const KINDS = {
     bad: ['fenced', 'unavailable', 'unclean'],
-    warn: ['missed', 'dropped', 'suspect', 'reopened', 'not_split', 'consumer_evicted'],
+    warn: ['missed', 'dropped', 'suspect', 'reopened', 'not_split', 'consumer_evicted', 'restart_stopped'],
     good: ['serving', 'trusted'],
 };
 /** Outcomes that share their type with routine ones. */
@@ -77,6 +77,8 @@ function color({ kind, text }) {
 function begin(visit) {
     const events = { list: [], live: false, problem: null };
     let number = 0;
+    /** A stream that resumes repeats the steps of restarts. */
+    const steps = new Set();
     let drawing = false;
     // Many events may come at once; the page is drawn once for all of them.
     const draw = () => {
@@ -92,6 +94,11 @@ function begin(visit) {
         // From the oldest that is known.
         after: '0',
         told({ data }) {
+            if (data.kind.startsWith('restart')) {
+                const step = `${data.cluster} ${data.text}`;
+                if (steps.has(step)) return;
+                steps.add(step);
+            }
             number += 1;
             if (data.cluster) loadNames(data.cluster).then(draw);
             // Who leads is said again whenever a stream begins, and that is no event of its own.

@@ -14,6 +14,8 @@ import { clock, count, plural, span } from '../words.js';
 /** Restarts that are listed. */
 const LISTED = 100;
 const KINDS = { running: 'busy', done: 'good', stopped: 'bad' };
+const INTERRUPTED = 'Its turn had begun, so it may run the new version. Include it in a rollback.';
+const FORGOTTEN = 'A member forgets this when it restarts. Check the brokers that are neither done nor pending.';
 
 export default {
     title: 'Restarts',
@@ -46,6 +48,10 @@ function status({ state, reason, blocked_by: blocker, left_out: leftOut }) {
     return [blocker ? mark('blocked', 'warn') : mark(state, KINDS[state]), ' ', withNames(text)];
 }
 
+function current({ node, interrupted }) {
+    return interrupted ? [broker(interrupted), ' ', mark('interrupted', 'warn')] : node && broker(node);
+}
+
 function list(restarts, visit) {
     return table({
         label: 'Restarts, newest first',
@@ -56,7 +62,7 @@ function list(restarts, visit) {
         columns: [
             { name: 'Restart', cell: ({ id }) => choose(visit, 'restart', String(id), `Restart ${id}`) },
             { name: 'State', cell: status },
-            { name: 'Current', cell: ({ node }) => node && broker(node) },
+            { name: 'Current', cell: current },
             { name: 'Done', align: 'number', cell: ({ done }) => count(done.length) },
             { name: 'Pending', align: 'number', cell: ({ waiting }) => count(waiting.length) },
             { name: '', align: 'tools', cell: (restart) => stop(restart, visit) },
@@ -71,12 +77,15 @@ function about(told, visit) {
         title: `Restart ${told.id}`,
         told,
         tools: (restart) => stop(restart, visit),
-        view: ({ remedy, node, since_ms: since, done, waiting, node_timeout_ms: patience }) => {
-            const all = done.length + waiting.length + (node ? 1 : 0);
+        view: ({ remedy, node, interrupted, since_ms: since, done, waiting, node_timeout_ms: patience }) => {
+            const all = done.length + waiting.length + (node || interrupted ? 1 : 0);
+            const isUnsure = told.state === 'stopped' && !interrupted;
             return facts([
                 ['State', status(told), remedy && h('small', null, remedy)],
                 ['Progress', `${count(done.length)} of ${plural(all, 'broker')}`, bar(done.length / all)],
                 node && ['Current broker', broker(node), h('small', null, `since ${clock(since)}`)],
+                interrupted && ['Interrupted', broker(interrupted), h('small', null, INTERRUPTED)],
+                isUnsure && ['Interrupted', 'none known', h('small', null, FORGOTTEN)],
                 ['Timeout per broker', span(patience)],
                 ['Done', brokers(done)],
                 ['Pending', brokers(waiting)],

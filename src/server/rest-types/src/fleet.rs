@@ -56,6 +56,10 @@ pub struct RestartView {
     pub since_ms: Option<u64>,
     pub done: Vec<u32>,
     pub waiting: Vec<u32>,
+    /// The broker whose turn it was when the restart was stopped. It is in neither list, and may have restarted. Absent
+    /// if there was none, or if the responding member has itself restarted since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub interrupted: Option<u32>,
     pub node_timeout_ms: u64,
     /// Why it is running and cannot proceed, as in its intent.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -16,10 +16,12 @@ use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::sse::{LAST, event, event_stream};
 use futures::{Stream, stream};
 use http::{HeaderMap, StatusCode};
+use placement_service::names::full_name;
 use rest_types::status::EventView;
 use serde_json::{Value, json};
 use state_machine::auth::ClusterAccess;
 use state_machine::placement::Entry;
+use state_machine::registry::{RestartChange, RestartStep};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,10 +51,16 @@ const SINCE: Parameter = Parameter::new(
     "Send the retained events after this id, or all for 0, and end the stream.",
 );
 
+const RESTARTS: Parameter = Parameter::new(
+    "restarts",
+    Values::Flag,
+    "Adds the steps of rolling restarts. They have no id, and a stream that resumes repeats the retained ones.",
+);
+
 pub fn routes() -> Api<Shared> {
     let text = "Streams cluster events as server-sent events. The stream stays open.";
     let about = about("follow_events", text)
-        .query(&[SINCE])
+        .query(&[SINCE, RESTARTS])
         .headers(&[AFTER]);
     let about = about.returns_any(200, "text/event-stream");
     Api::section("clusters").get("/v1/events", events, about)
@@ -84,7 +92,14 @@ async fn events(
         let hint = "close a console, or use another member";
         ApiError::new(StatusCode::TOO_MANY_REQUESTS, "overloaded", message, hint)
     })?;
+    let last_step = query.flag(RESTARTS)?.then(|| {
+        let resumes = since.is_some() || headers.contains_key(LAST);
+        let steps = raft.published.registry.restarts.after(0);
+        let skipped = steps.last().filter(|_| !resumes);
+        skipped.map_or(0, |step| step.number)
+    });
     let reader = Reader {
+        last_step,
         revisions: shared.raft.published.placement.subscribe(),
         shared,
         caller: Caller::current(),
@@ -149,6 +164,8 @@ struct Reader {
     revisions: watch::Receiver<u64>,
     /// Everything up to this revision was sent, or is about to be.
     after: u64,
+    /// The number of the last step of a rolling restart that was sent; `None` if the reader wants none.
+    last_step: Option<u64>,
     has_begun: bool,
     /// The membership last reported to the reader.
     center: Option<Center>,
@@ -285,17 +302,59 @@ impl Reader {
         }
         self.has_begun = true;
         self.after = page.revision;
-        let may_read = |entry: &&Entry| {
-            self.caller.as_ref().is_some_and(|caller| {
-                caller
-                    .access(&entry.cluster)
-                    .is_ok_and(|access| access >= ClusterAccess::Read)
-            })
-        };
-        let entries = page.entries.iter().filter(may_read);
-        let events = entries.map(|entry| event(Some(entry.revision), &to_json(entry)));
-        self.ready.extend(events);
+        for entry in &page.entries {
+            if self.may_read(&entry.cluster) {
+                let event = event(Some(entry.revision), &to_json(entry));
+                self.ready.push_back(event);
+            }
+        }
+        self.gather_restarts();
     }
+
+    fn gather_restarts(&mut self) {
+        let Some(last) = self.last_step else {
+            return;
+        };
+        let published = &self.shared.raft.published;
+        for step in published.registry.restarts.after(last) {
+            self.last_step = Some(step.number);
+            let cluster = published
+                .placement
+                .read(|state| state.cluster(step.cluster).map(full_name));
+            if let Some(cluster) = cluster.filter(|cluster| self.may_read(cluster)) {
+                self.ready.push_back(restart_event(step, cluster));
+            }
+        }
+    }
+
+    fn may_read(&self, cluster: &str) -> bool {
+        self.caller.as_ref().is_some_and(|caller| {
+            caller
+                .access(cluster)
+                .is_ok_and(|access| access >= ClusterAccess::Read)
+        })
+    }
+}
+
+fn restart_event(step: RestartStep, cluster: String) -> Event {
+    let (kind, what) = match step.change {
+        RestartChange::Begun => ("restart", "has begun".to_owned()),
+        RestartChange::Turn(broker) => ("restart", format!("restarts broker {broker}")),
+        RestartChange::Done => ("restart", "is done".to_owned()),
+        RestartChange::Stopped(None) => ("restart_stopped", "was stopped".to_owned()),
+        RestartChange::Stopped(Some(broker)) => (
+            "restart_stopped",
+            format!("was stopped during the turn of broker {broker}"),
+        ),
+    };
+    let view = EventView {
+        time_ms: step.time_ms,
+        kind: kind.to_owned(),
+        text: format!("rolling restart {} {what}", step.restart),
+        cluster: Some(cluster),
+        revision: None,
+    };
+    event(None, &json!(view))
 }
 
 fn center_event(time_ms: u64, kind: &str, text: &str) -> Event {

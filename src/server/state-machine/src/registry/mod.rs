@@ -7,6 +7,7 @@ mod health_checks;
 mod history;
 mod owners;
 mod reader;
+mod restart_log;
 mod store;
 mod waiters;
 
@@ -15,6 +16,7 @@ pub use health_checks::{DueCheck, HealthCheckSchedule};
 pub use history::Delta;
 pub use owners::Issuer;
 pub use reader::RegistryReader;
+pub use restart_log::{RestartChange, RestartLog, RestartStep};
 pub use store::{Store, raise_revision};
 
 use crate::versioned::{decode, encode};

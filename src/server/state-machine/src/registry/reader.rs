@@ -13,6 +13,8 @@ use tokio::sync::watch;
 /// The registry state as of the last applied command.
 #[derive(Debug)]
 pub struct RegistryReader {
+    /// The steps of rolling restarts, which the state does not keep.
+    pub restarts: super::RestartLog,
     inner: RwLock<Inner>,
     /// Revision of the newest change that is committed to the state store.
     revision: watch::Sender<u64>,
@@ -38,6 +40,7 @@ impl Inner {
 impl RegistryReader {
     pub(super) fn new(state: State) -> RegistryReader {
         RegistryReader {
+            restarts: super::RestartLog::default(),
             revision: watch::Sender::new(state.revision()),
             inner: RwLock::new(Inner::new(state)),
             waiters: Mutex::default(),

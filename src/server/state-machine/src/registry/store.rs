@@ -5,7 +5,7 @@ use super::{REGISTRY, RegistryReader, RegistryReply};
 use crate::versioned::{DecodeError, decode, encode};
 use consensus::{ApplyContext, MachineError};
 use placement_model::entity::BrokerKey;
-use registry::entity::{ClusterId, EntryKey, Owner, Presence};
+use registry::entity::{ClusterId, EntryKey, Millis, Owner, Presence};
 use registry::{Command, CommandContext, Counters, Event, Rejection, Reply, State};
 use std::sync::Arc;
 use storage::{ApplyBatch, Error, Order, Read, Result};
@@ -64,7 +64,7 @@ impl Store {
         let ownerless = command
             .instance()
             .filter(|instance| command.owner().is_none() && is_new(instance));
-        let (reply, revision) = self.change(batch, |state| {
+        let (reply, revision) = self.change(turn.time, batch, |state| {
             let outcome = state.apply(turn, command);
             ((outcome.reply, state.revision()), outcome.events)
         });
@@ -119,7 +119,7 @@ impl Store {
                 self.owners.add(cluster, owner, user, batch);
             }
         }
-        self.change(batch, |state| {
+        self.change(turn.time, batch, |state| {
             (
                 (),
                 state.update_presence(turn, key.cluster, key.node, presence),
@@ -134,7 +134,7 @@ impl Store {
         key: BrokerKey,
         batch: &mut ApplyBatch<'_>,
     ) {
-        self.change(batch, |state| {
+        self.change(turn.time, batch, |state| {
             ((), state.retire_worker(turn, key.cluster, key.node))
         });
     }
@@ -146,7 +146,9 @@ impl Store {
         id: ClusterId,
         batch: &mut ApplyBatch<'_>,
     ) {
-        self.change(batch, |state| ((), state.remove_cluster(turn, id)));
+        self.change(turn.time, batch, |state| {
+            ((), state.remove_cluster(turn, id))
+        });
     }
 
     /// Whether the registry allows `user` to end a lease. `None` may end any.
@@ -168,7 +170,9 @@ impl Store {
             time: context.time_ms,
             lease_lives: &|_| false,
         };
-        self.change(batch, |state| ((), state.end_leases(&turn, leases)));
+        self.change(turn.time, batch, |state| {
+            ((), state.end_leases(&turn, leases))
+        });
         for lease in leases {
             let owner = Owner::Lease(*lease);
             self.owners.remove(ClusterId(0), owner, batch);
@@ -177,10 +181,12 @@ impl Store {
 
     fn change<T>(
         &mut self,
+        time: Millis,
         batch: &mut ApplyBatch<'_>,
         work: impl FnOnce(&mut State) -> (T, Vec<Event>),
     ) -> T {
         let (done, counters, events) = self.published.change(work);
+        self.published.restarts.record(time, &events);
         for event in &events {
             let key = encode(&event.entry_key);
             match &event.after {

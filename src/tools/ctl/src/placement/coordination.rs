@@ -194,7 +194,9 @@ async fn restarts(
                     Some(_) => "blocked".to_owned(),
                     None => cell(&restart.state),
                 }),
-                ("BROKER", |restart| cell(&restart.node)),
+                ("BROKER", |restart| {
+                    cell(&restart.node.or(restart.interrupted.map(u64::from)))
+                }),
                 ("DONE", |restart| cell(&restart.done)),
                 ("WAITING", |restart| cell(&restart.waiting)),
                 ("REASON", |restart| {

@@ -156,7 +156,8 @@ async fn one(
     Ok((tag, Json(view)))
 }
 
-/// Gives a running restart the status of its intent, and the newest one the brokers that it leaves out.
+/// Gives a running restart the status of its intent, a stopped one its interrupted broker, and the newest one the
+/// brokers that it leaves out.
 async fn add_blocker(
     shared: &Shared,
     cluster: &ClusterName,
@@ -164,6 +165,8 @@ async fn add_blocker(
 ) -> Result<(), ApiError> {
     if let EntryView::Restart(restart) = view {
         let health = shared.services().health();
+        let log = &shared.raft.published.registry.restarts;
+        restart.interrupted = log.interrupted(restart.id).map(|broker| broker.0);
         restart.left_out = health.left_out_of(cluster, restart.id).await?;
     }
     if let EntryView::Restart(restart) = view

@@ -211,6 +211,7 @@ fn restart_view(id: u64, restart: &Restart) -> RestartView {
         since_ms: turn.and_then(|(_, since)| non_zero(since)),
         done: ids(&restart.done),
         waiting: ids(&restart.waiting),
+        interrupted: None,
         node_timeout_ms: restart.timeout,
         blocked_by: None,
         remedy: None,
