@@ -42,3 +42,32 @@ fn stopped_restart_names_the_broker_whose_turn_it_was() -> Result<()> {
     browser.sees(&["restarts broker 2", "stopped during the turn of broker 2"])?;
     browser.ensure_no_errors(None)
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn plan_counts_both_directions_and_the_moves_under_way() -> Result<()> {
+    let mut fixture = Fixture::small(3, 12)?;
+    fixture.brokers.add(4, "r4")?;
+    fixture.until(&format!("{FLEET}/nodes/4"), |node| {
+        node["status"] == "serving"
+    })?;
+    // At this rate, the first copies do not end.
+    fixture.brokers.probe("orders")?;
+    let slow = json!({ "values": { "placement.copy_rate": "1" } });
+    fixture.patch(&format!("{FLEET}/config"), &slow.to_string())?;
+    fixture.post(&format!("{FLEET}/plans"), "")?;
+    let id = fixture.get(&format!("{FLEET}/plans"))?["plans"][0]["id"].clone();
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go(&format!("moves?plan={id}"))?;
+    browser.sees(&["4 → 3 (-1)", "12 → 9 (-3)", "0 → 9 (+9)", "0 → 3 (+3)"])?;
+    browser.confirm("", "Approve", "Approve plan")?;
+    browser.has("[aria-label=Operators] .mark.busy")?;
+    browser.until("one count of the moves that are left", || {
+        let listed = browser.text("[data-label='Moves left']").ok()?;
+        let intent = browser.text(".intent").ok()?;
+        intent.contains(&format!(" {listed} move")).then_some(())
+    })?;
+    let replicas = browser.text(".panel [data-key='row 4'] [data-label=Replicas]")?;
+    ensure!(replicas.contains("→ 9 ") || replicas == "9", "{replicas}");
+    browser.screenshot("plan-running")
+}

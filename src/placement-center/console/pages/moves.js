@@ -7,7 +7,7 @@ import { section } from '../parts.js';
 import { copySection, loadCopies } from './copies.js';
 import { foreseen, idle, wondering } from './forecast.js';
 import { LISTED, operatorTable } from './operators.js';
-import { making, planTable, planned } from './plans.js';
+import { making, planTable, planned, withMovesLeft } from './plans.js';
 
 const SHOWN = [
     ['yes', 'running'],
@@ -47,9 +47,9 @@ export default {
                 ],
                 visit.kept.foreseen && foreseen(visit),
                 visit.kept.made?.id === null && idle(visit),
-                planTable(plans, visit),
+                planTable(plans.map((plan) => withMovesLeft(plan, copies.intents)), visit),
             ),
-            chosen && planned(chosen, nodes, visit),
+            chosen && planned(chosen, visit),
             section(
                 'Operators',
                 choice('Show', SHOWN, running, (value) => visit.set({ running: value })),

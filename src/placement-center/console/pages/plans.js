@@ -15,7 +15,7 @@ import { SPREADS } from './policy.js';
 
 /** Plans, and moves of one, that are listed. */
 const LISTED = 100;
-const KINDS = { proposed: 'warn', approved: 'busy', done: 'good', cancelled: '' };
+const KINDS = { proposed: 'warn', approved: 'busy', automatic: 'busy', done: 'good', cancelled: '' };
 
 /** Has the fewest moves computed that put the cluster right. */
 export function making(visit) {
@@ -82,60 +82,59 @@ function decisions({ id, state, moves_left: left }, visit) {
     const isOver = ['done', 'cancelled'].includes(state);
     return [
         state === 'proposed' && act('Approve', approval, `Plan ${id} was approved.`, { kind: 'primary' }),
-        isOver ? act('Revert', wayBack, 'Revert plan created.') : act('Cancel', end, `Plan ${id} was cancelled.`),
+        isOver && act('Revert', wayBack, 'Revert plan created.'),
+        // The center refuses to cancel an automatic plan.
+        ['proposed', 'approved'].includes(state) && act('Cancel', end, `Plan ${id} was cancelled.`),
     ];
 }
 
 /** A stored plan: what it would come to if that is known, what it means for each broker, and its moves. */
-export function planned(told, nodes, visit) {
+export function planned(told, visit) {
     const { made } = visit.kept;
     return detail(visit, {
         name: 'plan',
         title: `Plan ${visit.values.plan}`,
         told,
         tools: (plan) => decisions(plan, visit),
-        view: ({ id, state, moves, load }) => [
+        view: ({ id, state, moves, load, brokers = [] }) => [
             made?.id === id && state === 'proposed' && outcome(made),
             loadEffect(load),
-            gainTable(gains(moves, nodes)),
-            moves.length > 0 && moveList(moves),
+            gainTable(brokers),
+            moves.length > 0 && moveList(moves, state),
         ],
     });
-}
-
-/** How many copies and leaderships each broker gains by some moves, without those that stay as they are. */
-function gains(moves, nodes) {
-    const all = new Map(nodes.map((node) => [node.id, { node, copies: 0, leads: 0 }]));
-    for (const { from, to: target } of moves) {
-        const [giver, taker] = [all.get(from), all.get(target)];
-        if (giver) giver.copies -= 1;
-        if (taker) taker[from === null ? 'leads' : 'copies'] += 1;
-    }
-    return [...all.values()].filter(({ copies, leads }) => copies !== 0 || leads !== 0);
 }
 
 function gainTable(rows) {
     const signed = (value) => (value > 0 ? `+${count(value)}` : count(value));
-    const then = ({ node, copies }) => h('b', null, count(node.replicas + copies));
+    const counted = (name, field) => {
+        const cell = ({ [field]: now, [`${field}_after`]: then }) =>
+            now === then ? count(now) : [`${count(now)} → `, h('b', null, count(then)), ` (${signed(then - now)})`];
+        return { name, align: 'number', cell };
+    };
     return table({
         label: 'Effect of the remaining moves per broker',
         small: true,
         rows,
-        key: ({ node }) => node.id,
-        none: 'No moves left.',
+        key: ({ node }) => node,
+        none: 'No broker’s counts will change.',
         columns: [
-            { name: 'Broker', cell: ({ node }) => broker(node.id) },
-            { name: 'Replicas', align: 'number', cell: ({ node }) => count(node.replicas) },
-            { name: 'Change', align: 'number', cell: ({ copies }) => signed(copies) },
-            { name: 'After', align: 'number', cell: then },
-            { name: 'Leads', align: 'number', cell: ({ leads }) => count(leads) },
+            { name: 'Broker', cell: ({ node }) => broker(node) },
+            counted('Replicas', 'replicas'),
+            counted('Leaders', 'leaders'),
         ],
     });
 }
 
-function moveList(moves) {
-    const few =
-        moves.length > LISTED ? `The first ${LISTED} of ${count(moves.length)} moves` : plural(moves.length, 'move');
+/** A plan stores only the moves that have not begun. Its intent also counts those that are under way. */
+export function withMovesLeft(plan, intents = []) {
+    const intent = intents.find(({ kind, id }) => kind === 'rebalance' && id === plan.id);
+    return plan.state === 'done' || !intent ? plan : { ...plan, moves_left: intent.remaining };
+}
+
+function moveList(moves, state) {
+    const which = { proposed: 'moves', cancelled: 'moves that were not made' }[state] ?? 'moves that have not begun';
+    const few = `The ${moves.length > LISTED ? `first ${LISTED} ` : ''}${which}`;
     const name = (node) => aliasOf(node) ?? node;
     const told = ({ from, to: target }) =>
         from === null ? `leader moves to ${name(target)}` : `replica moves from ${name(from)} to ${name(target)}`;

@@ -21,6 +21,21 @@ pub struct PlanView {
     pub moves: Vec<MoveView>,
     /// Null unless the plan balances load.
     pub load: Option<EffectView>,
+    /// The brokers whose counts the moves change, including the moves that are under way. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub brokers: Vec<BrokerChange>,
+}
+
+/// A broker's counts now, and once the moves are done.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[schema(as = PlannedBrokerChange)]
+pub struct BrokerChange {
+    pub node: BrokerId,
+    /// Includes the replicas that are being copied.
+    pub replicas: u32,
+    pub replicas_after: u32,
+    pub leaders: u32,
+    pub leaders_after: u32,
 }
 
 #[derive(Debug, Serialize, Deserialize, ToSchema)]

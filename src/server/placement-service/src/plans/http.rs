@@ -4,6 +4,7 @@ pub(crate) mod moves;
 pub(crate) mod operators;
 pub(crate) mod planning;
 
+use super::effects::broker_changes;
 use crate::http::names::{Named, cluster, in_cluster};
 use crate::http::pages::{AFTER, next_of};
 use crate::http::shared::Shared;
@@ -114,6 +115,7 @@ async fn one(
     let ((cluster, id), plans) = (in_cluster(name)?, shared.services().plans());
     let view = |state: &placement_model::State, plan: &Plan| PlanView {
         plan: plan_summary(state, plan),
+        brokers: broker_changes(state, plan),
         load: (state.plan_load(plan.id)).map(|effect| effect_view(state, effect)),
         moves: (plan
             .moves

@@ -1,5 +1,6 @@
 //! Moves of replicas: manual ones, operators, plans and simulations.
 
+mod effects;
 pub(crate) mod grpc;
 pub(crate) mod http;
 pub mod moves;

@@ -100,7 +100,10 @@ fn plans_table(all: &Plans) -> String {
     )
 }
 
-fn plan_details(PlanView { plan, moves, load }: &PlanView) -> String {
+fn plan_details(view: &PlanView) -> String {
+    let PlanView {
+        plan, moves, load, ..
+    } = view;
     let mut lines = vec![format!(
         "{}, {} left",
         cell(&plan.state),
