@@ -71,3 +71,18 @@ fn plan_counts_both_directions_and_the_moves_under_way() -> Result<()> {
     ensure!(replicas.contains("→ 9 ") || replicas == "9", "{replicas}");
     browser.screenshot("plan-running")
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn topic_with_several_warnings_is_listed_once() -> Result<()> {
+    let fixture = Fixture::small(3, 2)?;
+    let path = format!("{FLEET}/groups/orders/consumers/billing");
+    fixture.brokers.probe("orders")?;
+    // One partition is beyond its end, and the other has lag but no member.
+    fixture.commit("orders", 1000)?;
+    fixture.until(&path, |shown| !shown["warnings"][1].is_null())?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("consumers?consumer=billing")?;
+    browser.sees(&["an offset beyond the end", "lag and no member"])?;
+    browser.has("table[aria-label=Topics] tbody tr:only-child")
+}

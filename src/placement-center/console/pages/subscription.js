@@ -105,7 +105,7 @@ export function subscriptionPage({ name, topics, chosen, details }, visit) {
  * @returns {HTMLElement}
  */
 function topicSection(topics, chosen, visit) {
-    const troubled = warningsOf(topics).flatMap(({ affected }) => affected);
+    const troubled = new Set(warningsOf(topics).flatMap(({ affected }) => affected));
     const { rows, next } = part(visit, [...troubled, ...topics.filter(({ warning }) => !warning)]);
     const named = (/** @type {Consumer} */ row) => [topicLink(row.group), warningMarks([row])];
     // The offsets open at the top of the page.
