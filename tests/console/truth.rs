@@ -86,3 +86,45 @@ fn topic_with_several_warnings_is_listed_once() -> Result<()> {
     browser.sees(&["an offset beyond the end", "lag and no member"])?;
     browser.has("table[aria-label=Topics] tbody tr:only-child")
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn deleted_partition_is_not_blamed_on_retention() -> Result<()> {
+    let fixture = Fixture::small(3, 1)?;
+    let topic = format!("{FLEET}/groups/clicks");
+    let path = format!("{topic}/consumers/billing");
+    let elastic = json!({ "name": "clicks", "shards": 1, "elastic": true });
+    fixture.post(&format!("{FLEET}/groups"), &elastic.to_string())?;
+    fixture.until(&format!("{topic}?data=true"), |shown| {
+        shown["data"]["records"]["shards"] == 1
+    })?;
+    fixture.brokers.probe("clicks")?;
+    fixture.commit("clicks", 0)?;
+    fixture.post(
+        &format!("{topic}/reshard"),
+        r#"{"parents":[0],"children":2}"#,
+    )?;
+    fixture.until(&topic, |shown| shown["elastic"]["sealed"] == 1)?;
+    // The center notices a loss between two samples of the lag.
+    fixture.until(&path, |shown| {
+        shown["lag"] == 1 && !shown["lag_history"].is_null()
+    })?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("shards?shard=clicks%2F0")?;
+    browser.click_near("Placement of clicks/0", "Delete")?;
+    browser.sees(&["billing has not read 1 record"])?;
+    browser.fill("repeated", "clicks/0")?;
+    browser.click("Delete partition")?;
+    browser.closed()?;
+    for page in ["overview", "consumers", "consumers?consumer=billing"] {
+        browser.go(page)?;
+        browser.until("the cause", || {
+            let text = browser.text("#page").ok()?;
+            text.contains("A sealed partition was deleted")
+                .then_some(())
+        })?;
+        let text = browser.text("#page")?.to_lowercase();
+        ensure!(!text.contains("retention"), "{text}");
+    }
+    Ok(())
+}

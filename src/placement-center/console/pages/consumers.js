@@ -14,7 +14,7 @@ import { listed, plural } from '../words.js';
 import { consumerUrl, lagOf } from './consumer.js';
 import { importButton } from './import.js';
 import { loadSubscription, programsOf, subscriptionPage } from './subscription.js';
-import { headline, warningMarks, warningsOf } from './warnings.js';
+import { headline, warningMarks, warningsOf, withCauses } from './warnings.js';
 
 /**
  * @typedef {import('../visit.js').Visit} Visit
@@ -43,7 +43,8 @@ export default {
      */
     async load(visit) {
         if (visit.values.consumer) return { all: [], chosen: await loadSubscription(visit) };
-        return { all: await visit.all(`${visit.cluster}/consumers?limit=1000`, 'consumers') };
+        const all = await visit.all(`${visit.cluster}/consumers?limit=1000`, 'consumers');
+        return { all: await withCauses(all, visit.cluster, visit) };
     },
 
     /**
@@ -76,8 +77,10 @@ export default {
  * @param {number} [limit]
  * @returns {Promise<Consumers>}
  */
-export function loadConsumers(visit, limit = LISTED) {
-    return visit.look(`${visit.cluster}/consumers${query({ group: visit.values.group, limit })}`);
+export async function loadConsumers(visit, limit = LISTED) {
+    /** @type {Consumers} */
+    const page = await visit.look(`${visit.cluster}/consumers${query({ group: visit.values.group, limit })}`);
+    return page.consumers ? { ...page, consumers: await withCauses(page.consumers, visit.cluster, visit) } : page;
 }
 
 /**

@@ -13,6 +13,7 @@ import { committed, trends } from '../trends.js';
 import { NO_ACCESS, NO_BROKERS, to } from '../visit.js';
 import { bytes, count, span } from '../words.js';
 import { attention } from './attention.js';
+import { withCauses } from './warnings.js';
 
 /** Followers that lack more entries than this are worth a word. */
 const LAG_NOTED = 1_000;
@@ -76,6 +77,7 @@ async function askForBrokers(visit) {
         health: await visit.look(path`/v1/clusters/${cluster.cluster}/health`),
         consumers: await visit
             .all(path`/v1/clusters/${cluster.cluster}/consumers?limit=1000`, 'consumers')
+            .then((all) => withCauses(all, path`/v1/clusters/${cluster.cluster}`, visit))
             .catch(() => null),
     }));
     const fleets = await Promise.all(asked);

@@ -11,7 +11,7 @@ import { table } from '../table.js';
 import { count, listed, plural, span } from '../words.js';
 import { consumerUrl, lagChart, lagOf, offsetSection } from './consumer.js';
 import { deleteButton, evictButton, resetButton } from './interventions.js';
-import { warningMarks, warningsOf } from './warnings.js';
+import { warningMarks, warningsOf, withCauses } from './warnings.js';
 
 /**
  * @typedef {import('../visit.js').Visit} Visit
@@ -26,7 +26,7 @@ import { warningMarks, warningsOf } from './warnings.js';
 const CHARTED_MAX = 10;
 /** Each of those requests also returns all partitions. */
 const CHARTED_PARTITIONS_MAX = 2_000;
-const LOST = 'Records that retention deleted before they were committed, since the last election in the center';
+const LOST = 'Records that were deleted before they were committed, since the last election in the center';
 
 /**
  * @param {Visit} visit
@@ -34,8 +34,8 @@ const LOST = 'Records that retention deleted before they were committed, since t
  */
 export async function loadSubscription(visit) {
     const { consumer: name, topic } = visit.values;
-    /** @type {Consumer[]} */
-    const topics = await visit.all(`${visit.cluster}/consumers${query({ name, limit: 1_000 })}`, 'consumers');
+    const all = await visit.all(`${visit.cluster}/consumers${query({ name, limit: 1_000 })}`, 'consumers');
+    const topics = await withCauses(all, visit.cluster, visit);
     topics.sort((one, other) => one.group.localeCompare(other.group, 'en', { numeric: true }));
     const stuck = warningsOf(topics).find(({ code }) => code === 'stuck')?.affected[0];
     const chosen = topic ?? (topics.length === 1 ? topics[0] : stuck)?.group;
@@ -87,7 +87,7 @@ export function subscriptionPage({ name, topics, chosen, details }, visit) {
                 ['Lag in records', lagOf(...topics)],
                 ['Topics', count(topics.length)],
                 ['Members', count(programs.length)],
-                lost && ['Lost to retention', mark(`about ${plural(lost, 'record')}`, 'bad', LOST)],
+                lost && ['Deleted unread', mark(`about ${plural(lost, 'record')}`, 'bad', LOST)],
             ]),
             charted.length > 0 && lagChart(charted, line, visit),
         ),
@@ -117,7 +117,7 @@ function topicSection(topics, chosen, visit) {
         { name: 'Members', align: 'number', cell: (row) => count(programsOf([row]).length) },
         { name: 'Lag', align: 'number', cell: lagOf },
         topics.some((row) => row.expired_records) && {
-            name: 'Lost to retention',
+            name: 'Deleted unread',
             align: 'number',
             cell: (row) => count(row.expired_records),
         },

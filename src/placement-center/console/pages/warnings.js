@@ -1,13 +1,20 @@
 // @ts-check
 // What can be wrong with a consumer group, and what to do about it.
 
+import { path } from '../api.js';
 import { mark } from '../parts.js';
 import { listed, plural } from '../words.js';
 
 /**
  * @typedef {import('./consumer.js').Consumer} Consumer
  * @typedef {{ code: string, kind: string, words: string, remedy: string }} Warning
+ * @typedef {{ name: string, elastic?: object, settings?: Record<string, string> }} Topic
  */
+
+/** The console's code for `skipped` in an elastic topic without a retention. */
+const PARTITION_DELETED = 'partition_deleted';
+/** Topics that are looked up to find the cause of skipped records, with one request each. */
+const LOOKED_UP_MAX = 20;
 
 /** @type {Warning[]} Worst first. `words` follows "a consumer group with". */
 const WARNINGS = [
@@ -24,8 +31,16 @@ const WARNINGS = [
         kind: 'bad',
         words: 'skipped records',
         remedy:
-            'Retention has deleted unread records in the last five minutes. ' +
-            'Add members or make them faster, or raise the topic’s retention.',
+            'Unread records were deleted in the last five minutes. Unless their partition was deleted by hand, ' +
+            'add members or make them faster, or keep the records for longer.',
+    },
+    {
+        code: PARTITION_DELETED,
+        kind: 'bad',
+        words: 'skipped records',
+        remedy:
+            'A sealed partition was deleted in the last five minutes, before it was read to its end. ' +
+            'Its records are gone, and the consumers go on with the partitions that follow it.',
     },
     {
         code: 'beyond_end',
@@ -68,6 +83,24 @@ const WARNINGS = [
  */
 function codesOf({ warning, warnings }) {
     return warnings ?? (warning ? [warning] : []);
+}
+
+/**
+ * Makes the warning of skipped records name their cause, where the topic leaves only one.
+ * @param {Consumer[]} consumers
+ * @param {string} cluster Its URL.
+ * @param {import('../visit.js').Visit} visit
+ * @returns {Promise<Consumer[]>}
+ */
+export async function withCauses(consumers, cluster, visit) {
+    const names = new Set(consumers.filter((one) => codesOf(one).includes('skipped')).map(({ group }) => group));
+    const requests = [...names].slice(0, LOOKED_UP_MAX).map((name) => visit.look(cluster + path`/groups/${name}`));
+    const topics = /** @type {Topic[]} */ (await Promise.all(requests));
+    const unlimited = topics.filter(({ elastic, settings }) => elastic && !settings?.retention).map(({ name }) => name);
+    return consumers.map((one) => {
+        if (!unlimited.includes(one.group)) return one;
+        return { ...one, warnings: codesOf(one).map((code) => (code === 'skipped' ? PARTITION_DELETED : code)) };
+    });
 }
 
 /**
