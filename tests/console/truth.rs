@@ -128,3 +128,41 @@ fn deleted_partition_is_not_blamed_on_retention() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn broker_in_maintenance_or_removed_need_not_be_started() -> Result<()> {
+    let mut fixture = Fixture::small(3, 1)?;
+    let browser = Browser::open(&fixture.url()?)?;
+    fixture.post(&format!("{FLEET}/nodes/3/maintenance"), r#"{"minutes":30}"#)?;
+    fixture.brokers.kill(3)?;
+    fixture.until(&format!("{FLEET}/nodes/3"), |node| {
+        node["status"] == "fenced"
+    })?;
+    browser.sees(&["broker 3 is down for maintenance"])?;
+    ensure!(!browser.text(".attention")?.contains("Start each"));
+    browser.go("brokers?node=3")?;
+    browser.sees(&["It is down for maintenance"])?;
+    fixture.delete(&format!("{FLEET}/nodes/3?force"))?;
+    browser.go("overview")?;
+    browser.sees(&["broker 3 is removed"])?;
+    ensure!(!browser.text(".attention")?.contains("Start each"));
+    browser.screenshot("broker-removed")
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn routine_drain_is_no_warning() -> Result<()> {
+    let fixture = Fixture::small(4, 4)?;
+    // At this rate, the copies do not end.
+    fixture.brokers.probe("orders")?;
+    let slow = json!({ "values": { "placement.copy_rate": "1" } });
+    fixture.patch(&format!("{FLEET}/config"), &slow.to_string())?;
+    fixture.post(&format!("{FLEET}/nodes/4/drain"), "")?;
+    fixture.until(&format!("{FLEET}/health"), |health| health["starting"] != 0)?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.sees(&["drain broker 4", "as is usual while replicas move"])?;
+    browser.has(".attention:not(:has(.warn))")?;
+    browser.go("shards")?;
+    browser.sees(&["copying a replica"])
+}

@@ -4,7 +4,7 @@
 import { h } from '../dom.js';
 import { aliasOf, withNames } from '../names.js';
 import { fold, intentNotice, link, loading, notice, prose } from '../parts.js';
-import { PROBLEMS } from '../problems.js';
+import { PROBLEMS, excuse, inContext } from '../problems.js';
 import * as pulse from '../pulse.js';
 import { to } from '../visit.js';
 import { listed, plain, plural } from '../words.js';
@@ -16,7 +16,9 @@ import { headline, warningsOf } from './warnings.js';
  * @typedef {Work & { reason: string | null, remedy: string | null }} Intent
  * @typedef {{ code: string, severity: string, message: string, remedy: string }} Problem
  * @typedef {{ problems: Problem[], intents: Intent[], nodes_not_serving: number[] } & Record<string, number>} Health
- * @typedef {{ cluster: string, health: Health, consumers: import('./consumer.js').Consumer[] | null }} Fleet
+ * @typedef {{ id: number, status: string, maintenance_until_ms: number | null }} Broker
+ * @typedef {import('./consumer.js').Consumer} Consumer
+ * @typedef {{ cluster: string, health: Health, brokers: Broker[], consumers: Consumer[] | null }} Fleet
  * @typedef {{ corruption: string | null, alarms: unknown[] }} Integrity
  * @typedef {{ member: object, error?: string, status?: { integrity?: Integrity } }} Member
  */
@@ -26,6 +28,13 @@ const KINDS = ['bad', 'warn', ''];
 const COVERED = ['brokers_down', 'blocked', ...PROBLEMS.map(({ code }) => code)];
 /** @type {Record<string, string>} The page for a problem, unless that is Brokers. */
 const PAGES = { overloaded: 'load', too_hot: 'load', load_unknown: 'load', paused: 'moves', not_split: 'groups' };
+/** The state and the remedy of the brokers that do not serve, by their `excuse`. */
+const OUTAGES = {
+    down: ['warn', 'not serving', 'Start each broker that is down. Drain and remove one that will not return.'],
+    registered: ['', 'catching up after a start', 'A broker serves once it has the state of the cluster.'],
+    maintenance: ['', 'down for maintenance', 'A broker keeps its replicas until its maintenance ends.'],
+    removed: ['warn', 'removed, with replicas yet to be replaced', 'Other brokers take them, as far as there is room.'],
+};
 
 /**
  * @param {{ kv: { over_quota: boolean } }} own
@@ -38,7 +47,7 @@ export function attention(own, members, brokers) {
     const found = [
         ...ofCenter(own.kv.over_quota, members),
         ...fleets.flatMap(ofBrokers),
-        ...PROBLEMS.flatMap((problem) => fleets.flatMap((fleet) => ofShards(problem, fleet))),
+        ...PROBLEMS.flatMap((problem) => fleets.flatMap((fleet) => ofShards(inContext(problem, fleet.health), fleet))),
         ...fleets.flatMap(ofOthers),
         ...fleets.flatMap(ofConsumers),
     ];
@@ -85,16 +94,17 @@ function ofCenter(isOverQuota, members) {
  * @param {Fleet} fleet
  * @returns {Finding[]}
  */
-function ofBrokers({ cluster, health }) {
-    const down = health.nodes_not_serving;
-    if (down.length === 0) return [];
-    const names = down.map((node) => aliasOf(node, cluster) ?? node);
-    const subject = down.length > 1 ? `brokers ${listed(names)} are` : `broker ${names[0]} is`;
-    const text = `${cluster}: ${subject} not serving`;
-    const repairs = health.intents.filter((intent) => followsFromOutage(intent, health));
-    const remedy = 'Start each broker that is down. Drain and remove one that will not return.';
-    const details = [h('p', null, remedy), ...repairs.map((intent) => intentNotice({ ...intent, cluster }))];
-    return [{ kind: 'warn', text, href: to('brokers', { cluster }), details }];
+function ofBrokers({ cluster, health, brokers }) {
+    const byId = new Map(brokers.map((broker) => [broker.id, broker]));
+    const byCause = Map.groupBy(health.nodes_not_serving, (node) => excuse(byId.get(node) ?? {}) ?? 'down');
+    return [...byCause].map(([cause, down]) => {
+        const [kind, state, remedy] = OUTAGES[cause];
+        const names = down.map((node) => aliasOf(node, cluster) ?? node);
+        const subject = down.length > 1 ? `brokers ${listed(names)} are` : `broker ${names[0]} is`;
+        const repairs = health.intents.filter((work) => followsFromOutage(work, health) && down.includes(work.node ?? 0));
+        const details = [h('p', null, remedy), ...repairs.map((intent) => intentNotice({ ...intent, cluster }))];
+        return { kind, text: `${cluster}: ${subject} ${state}`, href: to('brokers', { cluster }), details };
+    });
 }
 
 /**
@@ -114,7 +124,7 @@ function followsFromOutage({ kind, node }, health) {
 function ofShards({ code, kind, text }, { cluster, health }) {
     if (!health[code]) return [];
     const reported = health.problems.filter((problem) => problem.code === code);
-    const details = reported.map(({ message, remedy }) =>
+    const details = (kind ? reported : []).map(({ message, remedy }) =>
         h('p', null, prose(withNames(`${message}: ${remedy}`, cluster))),
     );
     const href = to('shards', { cluster, only: code });

@@ -54,7 +54,7 @@ export function about(node, visit) {
         name: 'node',
         title: called(node),
         told: node,
-        tools: () => actions(node, visit),
+        tools: () => node.status !== 'removed' && actions(node, visit),
         view: () => [
             outage(node),
             node.intents.map(intentNotice),
@@ -75,8 +75,10 @@ export function about(node, visit) {
     });
 }
 
-function outage({ status, hidden, last_contact_ms: silence }) {
+function outage({ status, hidden, last_contact_ms: silence, maintenance_until_ms: until }) {
+    if (status === 'removed') return notice('', 'It was removed by force. It is listed until its replicas are replaced.');
     if (hidden || !['stopped', 'unresponsive', 'fenced'].includes(status)) return null;
+    if (until) return notice('', `It is down for maintenance, and keeps its replicas until ${clock(until)}.`);
     const silent = silence === null ? 'It sends no heartbeats' : `It has sent no heartbeat for ${span(silence)}`;
     const cause = status === 'stopped' ? 'It was shut down' : silent;
     return notice(KINDS[status], `${cause}. Start it. If it will not return, drain and remove it.`);

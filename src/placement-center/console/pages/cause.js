@@ -4,15 +4,16 @@
 import { h } from '../dom.js';
 import { withNames } from '../names.js';
 import { notice } from '../parts.js';
-import { PROBLEMS, isDown } from '../problems.js';
+import { PROBLEMS, excuse, isBeingCopied, isDown } from '../problems.js';
 import { listed } from '../words.js';
 
 /**
- * @typedef {{ node: number, role: string, status: string }} Replica
+ * @typedef {{ node: number, role: string, status: string, maintenance_until_ms?: number | null }} Replica
  * @typedef {object} Shard
  * @property {number | null} leader
  * @property {number[]} isr
  * @property {number[]} elr
+ * @property {number[]} learners
  * @property {boolean} recovering
  * @property {string} [problem]
  * @property {string} [state]
@@ -28,6 +29,7 @@ import { listed } from '../words.js';
 export function cause(shard, replicas, isAssigned) {
     const problem = PROBLEMS.find(({ code }) => code === shard.problem);
     if (!problem) return null;
+    if (isBeingCopied(shard)) return notice('', 'A new replica is being copied. Nothing needs to be done.');
     const down = replicas.filter((replica) => replica.role !== 'learner' && isDown(replica));
     const names = listed(down.map(({ node }) => node));
     const causes = [
@@ -54,7 +56,10 @@ function remedy({ leader, isr, elr, recovering, detail }, down, isAssigned) {
         return `Start broker ${listed(complete, 'disjunction')}, which has every committed record.`;
     }
     if (detail) return 'That broker’s log has more.';
-    if (startable.length > 0) return `Start broker ${listed(startable)}.`;
+    const failed = down.filter((replica) => !excuse(replica)).map(({ node }) => node);
+    if (failed.length > 0) return `Start broker ${listed(failed)}.`;
+    const planned = down.filter((replica) => excuse(replica) === 'maintenance').map(({ node }) => node);
+    if (planned.length > 0) return `It recovers once broker ${listed(planned)} is back from its maintenance.`;
     if (leader === null) return 'No replica can lead now. The reasons for each are below.';
     return recovering ? 'Wait for the leader to recover.' : 'Replicas are missing or behind. The reasons are below.';
 }

@@ -6,7 +6,7 @@ import { h } from '../dom.js';
 import { choice, filter } from '../form.js';
 import { matching, searchField } from '../listing.js';
 import { link, mark, section } from '../parts.js';
-import { PROBLEMS, isDown } from '../problems.js';
+import { PROBLEMS, inContext, isDown } from '../problems.js';
 import { loadUsage } from '../usage.js';
 import { to } from '../visit.js';
 import { count, plural } from '../words.js';
@@ -92,7 +92,8 @@ export default {
  */
 function troubles(health) {
     if (health.error) return [mark('health unknown', 'bad')];
-    return PROBLEMS.filter(({ code }) => health[code] > 0).map(({ code, kind, name }) =>
+    const found = PROBLEMS.filter(({ code }) => health[code] > 0).map((problem) => inContext(problem, health));
+    return found.map(({ code, kind, name }) =>
         link(mark(`${plural(health[code], 'partition')} ${name}`, kind), to('shards', { only: code })),
     );
 }

@@ -6,7 +6,7 @@ import { h } from '../dom.js';
 import * as history from '../history.js';
 import { loadNames } from '../names.js';
 import { link, loading, mark, problem, section } from '../parts.js';
-import { PROBLEMS } from '../problems.js';
+import { PROBLEMS, excuse } from '../problems.js';
 import * as pulse from '../pulse.js';
 import { table } from '../table.js';
 import { committed, trends } from '../trends.js';
@@ -80,8 +80,15 @@ async function askForBrokers(visit) {
             .then((all) => withCauses(all, path`/v1/clusters/${cluster.cluster}`, visit))
             .catch(() => null),
     }));
-    const fleets = await Promise.all(asked);
-    const troubled = fleets.filter(({ health }) => health.problems?.length || health.intents?.length);
+    const withBrokers = async (fleet) => {
+        const isWanted = fleet.health.nodes_not_serving?.length > 0;
+        const { nodes = [] } = isWanted ? await visit.look(path`/v1/clusters/${fleet.cluster}/nodes`) : {};
+        return { ...fleet, brokers: nodes };
+    };
+    const fleets = await Promise.all(asked.map((fleet) => fleet.then(withBrokers)));
+    const troubled = fleets.filter(
+        ({ health, brokers }) => health.problems?.length || health.intents?.length || brokers.length,
+    );
     await Promise.all(troubled.map(({ cluster }) => loadNames(cluster)));
     const failure = error ?? fleets.find(({ health }) => health.error)?.health.error;
     visit.kept.brokers = { fleets, incomplete, error: failure };
@@ -158,10 +165,12 @@ function fleetTable({ fleets, incomplete, error } = {}) {
     });
 }
 
-function brokerCount({ cluster, nodes, health }) {
+function brokerCount({ cluster, nodes, health, brokers }) {
     const down = health.nodes_not_serving?.length;
     if (!down) return count(nodes);
-    return link(mark(`${count(down)} of ${count(nodes)} down`, 'bad'), to('brokers', { cluster }));
+    const excused = brokers.filter((node) => health.nodes_not_serving.includes(node.id) && excuse(node));
+    const kind = excused.length < down ? 'bad' : 'warn';
+    return link(mark(`${count(down)} of ${count(nodes)} down`, kind), to('brokers', { cluster }));
 }
 
 function store({ kv, disk_bytes: disk }) {

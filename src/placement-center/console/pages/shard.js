@@ -8,7 +8,7 @@ import { repeat } from '../form.js';
 import { broker } from '../links.js';
 import { aliasOf, withNames } from '../names.js';
 import { facts, fold, link, mark, notice } from '../parts.js';
-import { PROBLEMS, isDown } from '../problems.js';
+import { PROBLEMS, isBeingCopied, isDown } from '../problems.js';
 import { table } from '../table.js';
 import { withTerms } from '../terms.js';
 import { to } from '../visit.js';
@@ -38,7 +38,8 @@ export async function explain(shard, visit) {
 }
 
 /** A shard's worst problem, and what its brokers report. */
-export function state({ problem, state: reported, detail: text, lineage }) {
+export function state({ problem, state: reported, detail: text, lineage, ...others }) {
+    if (isBeingCopied({ problem, ...others })) return mark('copying a replica', 'busy');
     const found = PROBLEMS.filter(({ code }) => code === problem || code === reported);
     const words = found.map(({ name, kind }) => mark(name, kind));
     if (lineage && lineage.phase !== 'open') words.push(mark(lineage.phase, lineage.phase === 'sealing' ? 'busy' : ''));

@@ -2,7 +2,7 @@
 // The tiles of the fleet map, one for each broker and each replica, and their colors.
 
 import { h } from '../dom.js';
-import { PROBLEMS, isDown } from '../problems.js';
+import { PROBLEMS, isBeingCopied, isDown } from '../problems.js';
 import { shardLoad } from '../usage.js';
 import { heatClass, percent } from '../utilization.js';
 import { to } from '../visit.js';
@@ -70,9 +70,7 @@ export function replicaTiles(node, shards, colors) {
     own.sort((one, other) => Number(other.leader === node.id) - Number(one.leader === node.id));
     const tiles = own.map((shard) => {
         const [role, trouble] = roleOf(node, shard);
-        // A new replica reports that it is starting for as long as it is copied.
-        const isRoutine = shard.problem === 'starting' && shard.learners.length > 0;
-        const problem = isRoutine ? undefined : PROBLEMS.find(({ code }) => code === shard.problem);
+        const problem = isBeingCopied(shard) ? undefined : PROBLEMS.find(({ code }) => code === shard.problem);
         const hot = isDown(node) ? undefined : colors.hottest.get(shard.shard);
         const worst = TROUBLES.find((kind) => kind === trouble || kind === problem?.kind);
         const kind = color(trouble === 'busy' ? trouble : worst, hot && hot.permille / (top.permille || 1), colors);
