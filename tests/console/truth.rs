@@ -166,3 +166,24 @@ fn routine_drain_is_no_warning() -> Result<()> {
     browser.go("shards")?;
     browser.sees(&["copying a replica"])
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn nothing_looks_healthy_or_changeable_without_a_quorum() -> Result<()> {
+    let mut fixture = Fixture::empty(Plan::default())?;
+    fixture.brokers.add(1, "a")?;
+    fixture.until(&format!("{FLEET}/nodes/1"), |node| {
+        node["status"] == "serving"
+    })?;
+    fixture.center.kill(2)?;
+    fixture.center.kill(3)?;
+    fixture.until("/v1/backup", |refusal| refusal["code"] == "no_leader")?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("brokers?node=1")?;
+    browser.sees(&["last known state", "was serving"])?;
+    ensure!(browser.text("[data-label='Last heartbeat']")? == "unknown");
+    browser.has("#page:not(:has(.mark.good)) button.danger:disabled")?;
+    browser.screenshot("no-quorum-broker")?;
+    browser.go("keys")?;
+    browser.has(".filter button.primary:disabled")
+}

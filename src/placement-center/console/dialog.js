@@ -128,7 +128,7 @@ function consequences({ meanings = [], harms = [] }) {
 
 /**
  * For the buttons of a page: puts a question, acts on the answer, says so, and shows the page anew or goes where the
- * question says that it goes on.
+ * question says that it goes on. While nothing can be changed, only a question that `onlyReads` can be opened.
  */
 export function acting(visit) {
     return (label, question, told, look) => {
@@ -140,7 +140,8 @@ export function acting(visit) {
             if (visit.signal.aborted) return;
             await (question.goOn ? question.goOn(done) : visit.refresh());
         };
-        return button(label, run, look);
+        const obstacle = !question.onlyReads && visit.obstacle;
+        return button(label, run, obstacle ? { ...look, disabled: true, title: obstacle } : look);
     };
 }
 

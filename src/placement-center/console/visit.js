@@ -74,6 +74,12 @@ export class Visit {
         return page.next ? page[name].concat(await this.all(page.next, name)) : page[name];
     }
 
+    /** The brokers of the cluster. A member without a leader has only their last known states. */
+    async brokers() {
+        const { nodes } = await this.get(`${this.cluster}/nodes`);
+        return nodes.map((node) => ({ ...node, isLastKnown: this.#age !== undefined }));
+    }
+
     /** The path of the broker cluster that is looked at. */
     get cluster() {
         return path`/v1/clusters/${this.values.cluster}`;
@@ -145,6 +151,12 @@ export class Visit {
     /** Whether what is shown may be out of date. */
     get isOutdated() {
         return pulse.isSilent() || Boolean(this.#failure) || this.#told?.age !== undefined;
+    }
+
+    /** Why nothing can be changed now, if that is known. */
+    get obstacle() {
+        if (pulse.isSilent()) return 'This member is not responding';
+        return this.#lacksLeader() ? 'Nothing can be changed while this member reaches no leader' : null;
     }
 
     /** Whether what is shown is the last known state of a member without a leader. */

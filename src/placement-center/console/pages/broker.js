@@ -29,7 +29,7 @@ export function called(node) {
 /** What keeps a broker from taking its share. */
 export function marks(node) {
     return [
-        mark(node.status, KINDS[node.status]),
+        node.isLastKnown ? mark(`was ${node.status}`, '', 'Its last known state') : mark(node.status, KINDS[node.status]),
         node.fencing_frozen && mark('repair frozen', 'bad', 'placement.fence_percent delays its repair'),
         node.suspect && mark(`suspect: ${node.suspect.symptom}`, 'warn', node.suspect.reason),
         node.cordoned && mark('cordoned', 'warn', 'Gets no new replicas'),

@@ -18,7 +18,7 @@ export default {
     every: 2_000,
 
     async load(visit) {
-        const [{ nodes }, { peaks }] = await Promise.all([visit.get(`${visit.cluster}/nodes`), loadUsage(visit, 0)]);
+        const [nodes, { peaks }] = await Promise.all([visit.brokers(), loadUsage(visit, 0)]);
         return nodes.map((node) => ({ ...node, peak: isDown(node) ? undefined : peaks.get(node.id) }));
     },
 
@@ -52,7 +52,7 @@ function utilization({ peak }) {
 }
 
 export function summary(nodes) {
-    const states = Map.groupBy(nodes, (node) => node.status);
+    const states = Map.groupBy(nodes, (node) => (node.isLastKnown ? `last known as ${node.status}` : node.status));
     const words = [...states].map(([state, inside]) => `${count(inside.length)} ${state}`);
     return `${plural(nodes.length, 'broker')} in ${plural(racks(nodes).length, 'rack')}: ${words.join(', ')}`;
 }
@@ -100,6 +100,7 @@ function columns(visit) {
 }
 
 /** Late is what the center finds late, by the configured lease. */
-function heartbeat({ status, last_contact_ms: ms }) {
+function heartbeat({ status, last_contact_ms: ms, isLastKnown }) {
+    if (isLastKnown) return 'unknown';
     return h('span', { class: KINDS[status] === 'bad' && 'late' }, ms === null ? 'none' : `${span(ms)} ago`);
 }

@@ -48,9 +48,12 @@ export default {
         return { groups, chosen, intents };
     },
 
-    view({ groups, chosen, intents }, visit) {
+    view({ groups: loaded, chosen, intents }, visit) {
+        const isLastKnown = visit.isOutdated;
+        const groups = loaded.map((group) => ({ ...group, isLastKnown }));
         const work = intents.filter(({ kind }) => ['replica_count', 'rules'].includes(kind));
-        if (chosen) return page({ ...chosen, health: groups.find(({ id }) => id === chosen.id)?.health }, work, visit);
+        const counts = groups.find(({ id }) => id === chosen?.id)?.health;
+        if (chosen) return page({ ...chosen, health: counts, isLastKnown }, work, visit);
         const made = ({ name }) => `${name} was created.`;
         return section(
             'Topics and assignment groups',
@@ -102,11 +105,12 @@ function owners({ name, shards: size, owned }) {
     return section('Owners', link(`All ${plural(size, 'partition')}`, to('shards', { group: name })), facts(pairs));
 }
 
-function health({ name, health: counts }) {
+function health({ name, health: counts, isLastKnown }) {
     const found = PROBLEMS.filter(({ code }) => counts[code] > 0).map(({ code: only, kind, name: text }) =>
         link(mark(`${count(counts[only])} ${text}`, kind), to('shards', { group: name, only })),
     );
-    return found.length > 0 ? h('span', { class: 'marks' }, found) : mark('healthy', 'good');
+    if (found.length > 0) return h('span', { class: 'marks' }, found);
+    return isLastKnown ? mark('unknown') : mark('healthy', 'good');
 }
 
 function shards({ name, shards: size, elastic }) {

@@ -43,12 +43,12 @@ export default {
      */
     async load(visit) {
         const [brokers, health, usage, copies] = await Promise.all([
-            /** @type {Promise<{ nodes: Broker[] }>} */ (visit.get(`${visit.cluster}/nodes`)),
+            /** @type {Promise<Broker[]>} */ (visit.brokers()),
             /** @type {Promise<Fleet['health']>} */ (visit.look(`${visit.cluster}/health`)),
             loadUsage(visit),
             loadCopies(visit),
         ]);
-        const nodes = brokers.nodes.filter(({ hidden }) => !hidden);
+        const nodes = brokers.filter(({ hidden }) => !hidden);
         const replicas = nodes.reduce((sum, node) => sum + node.replicas, 0);
         const isSmall = nodes.length <= CARDS_MAX && replicas <= REPLICAS_MAX;
         const chosen = nodes.find(({ id }) => String(id) === visit.values.node);

@@ -22,12 +22,12 @@ export default {
     async load(visit) {
         const { plan, running } = visit.values;
         const filter = query({ running: running === 'no' ? undefined : 'true', limit: LISTED });
-        const [summary, { plans }, { operators }, chosen, { nodes }, copies] = await Promise.all([
+        const [summary, { plans }, { operators }, chosen, nodes, copies] = await Promise.all([
             visit.get(visit.cluster),
             visit.get(`${visit.cluster}/plans`),
             visit.get(`${visit.cluster}/operators${filter}`),
             plan && visit.look(`${visit.cluster}/plans/${encodeURIComponent(plan)}`),
-            visit.get(`${visit.cluster}/nodes`),
+            visit.brokers(),
             loadCopies(visit),
         ]);
         return { summary, plans, operators, chosen, nodes, copies };

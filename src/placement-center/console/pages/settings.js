@@ -21,9 +21,9 @@ export default {
 
     async load(visit) {
         const path = `${visit.cluster}/config${query({ node: visit.values.node })}`;
-        const [{ limits }, { nodes }, config] = await Promise.all([
+        const [{ limits }, nodes, config] = await Promise.all([
             visit.get(visit.cluster),
-            visit.get(`${visit.cluster}/nodes`),
+            visit.brokers(),
             visit.get(path),
         ]);
         return { limits, nodes, config: { ...config, path } };

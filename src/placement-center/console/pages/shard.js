@@ -25,10 +25,10 @@ export function named(shard) {
 
 /** Loads the explanation of a shard, with its group and the status of each broker. */
 export async function explain(shard, visit) {
-    const [told, group, { nodes }] = await Promise.all([
+    const [told, group, nodes] = await Promise.all([
         visit.look(`${visit.cluster}/shards/${named(shard)}/explain`),
         visit.look(`${visit.cluster}/groups/${named(shard).split('/')[0]}`),
-        visit.get(`${visit.cluster}/nodes`),
+        visit.brokers(),
     ]);
     const error = told.error ?? group.error;
     if (error) return { error };

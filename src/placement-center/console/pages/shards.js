@@ -96,6 +96,7 @@ function locating({ groups, next }, visit) {
             { name: 'key', label: 'Key' },
         ],
         confirm: 'Locate',
+        onlyReads: true,
         run: ({ group, key }) => visit.get(visit.cluster + path`/groups/${group}/locate?key=${key}`),
         goOn: ({ shard }) => visit.set({ shard }),
     };
