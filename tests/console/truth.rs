@@ -187,3 +187,34 @@ fn nothing_looks_healthy_or_changeable_without_a_quorum() -> Result<()> {
     browser.go("keys")?;
     browser.has(".filter button.primary:disabled")
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn existing_key_and_deleted_user_are_named_as_such() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        fixture.write("color", "blue")?;
+        browser.go("keys")?;
+        browser.click("New key")?;
+        browser.fill("key", "color")?;
+        browser.click("Create")?;
+        browser.sees(&["A key of this name exists already"])?;
+        ensure!(!browser.seen()?.contains("concurrently"));
+        browser.click("Cancel")?;
+
+        make_root(fixture, "secret")?;
+        fixture.post("/v1/users", r#"{"name":"ann","password":"secret"}"#)?;
+        fixture.put("/v1/users/ann/roles/root", "")?;
+        fixture.put("/v1/access", r#"{"restricted":true}"#)?;
+        browser.fill("name", "ann")?;
+        browser.fill("password", "secret")?;
+        browser.click("Sign in")?;
+        browser.closed()?;
+        browser.go("users")?;
+        browser.click_near("ann", "Delete")?;
+        browser.sees(&["You are signed in as ann"])?;
+        browser.click("Delete")?;
+        browser.sees(&["The user ann no longer exists"])?;
+        ensure!(!browser.text("#top")?.contains("no response"));
+        Ok(())
+    })
+}

@@ -28,7 +28,7 @@ export class Refused extends Error {
 
     /** Whether the server wants to know who asks. */
     get asksWho() {
-        return this.status === 401;
+        return this.status === 401 || this.code === 'user_deleted';
     }
 }
 

@@ -70,7 +70,7 @@ export function drawTop() {
 function health() {
     const members = pulse.newest()?.members;
     if (pulse.trouble?.asksWho) return mark('sign in', 'warn');
-    if (pulse.trouble) return mark('no response', 'bad', pulse.trouble.message);
+    if (pulse.trouble) return mark(pulse.isSilent() ? 'no response' : 'status unknown', 'bad', pulse.trouble.message);
     if (!members) return null;
     const leader = members.find(({ member }) => member.id === pulse.leader());
     const silent = members.filter(({ status }) => !status).length;

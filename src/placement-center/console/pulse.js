@@ -39,6 +39,8 @@ export async function look() {
         samples.splice(0, samples.length - KEPT);
         trouble = null;
     } catch (error) {
+        // Every user may read the status, so the user no longer exists.
+        if (error.code === 'permission_denied') error.code = 'user_deleted';
         trouble = error;
     }
     for (const listener of listeners) listener();

@@ -125,6 +125,8 @@ export class Visit {
             if (this.signal.aborted) return;
             if (error.asksWho) document.dispatchEvent(new CustomEvent('who', { detail: error }));
             this.#failure = error;
+            // The user may no longer see what was loaded before.
+            if (error.status === 403) this.#told = undefined;
         }
         this.draw();
     }

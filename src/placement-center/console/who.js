@@ -51,12 +51,15 @@ export async function signIn(reason) {
     if (asking || (reason && declined)) return false;
     asking = true;
     learn(true, false);
-    const isOver = reason?.code === 'invalid_token';
+    const gone = `${api.user() ? `The user ${api.user()}` : 'Your user'} no longer exists. Sign in as another.`;
+    const texts = {
+        invalid_token: 'You were signed out. Sessions end after five idle minutes, and when a member restarts.',
+        user_deleted: gone,
+    };
+    if (reason?.code === 'user_deleted') api.signOut();
     const name = await ask({
         title: 'Sign in',
-        text: isOver
-            ? 'You were signed out. Sessions end after five idle minutes, and when a member restarts.'
-            : 'This placement center requires authentication.',
+        text: texts[reason?.code] ?? 'This placement center requires authentication.',
         fields: [
             { name: 'name', label: 'User', value: api.user() ?? '', required: true, autocomplete: 'username' },
             { name: 'password', label: 'Password', kind: 'password', required: true, autocomplete: 'current-password' },

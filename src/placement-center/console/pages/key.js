@@ -110,19 +110,20 @@ export function writing(visit, named, item) {
             const kept = item?.labels || (item && deadlineOf(item)) ? { only_value: true } : { lease: item?.lease };
             const added = parametersOf(entered).join('&');
             const url = `/v1/kv/${escaped(key)}${added ? `?${added}` : query(kept)}`;
-            return { key, ...(await explained(write(url, text, condition))) };
+            return { key, ...(await explained(write(url, text, condition), !item)) };
         },
         goOn: ({ key }) => visit.set({ key, revision: undefined }),
     };
 }
 
 /** Says in words what a condition means that did not hold. */
-async function explained(request) {
+async function explained(request, isNew = false) {
     try {
         return await request;
     } catch (error) {
         if (error.code === 'precondition_failed') {
-            error.hint = 'The key was changed concurrently. Close this dialog and review its current value.';
+            error.message = isNew ? 'A key of this name exists already.' : 'The key was changed in the meantime.';
+            error.hint = isNew ? 'Choose another name, or edit that key.' : 'Close this dialog and review it.';
         }
         throw error;
     }
