@@ -19,6 +19,7 @@ mod peers;
 mod proxy;
 mod topics;
 mod truth;
+mod work;
 
 use anyhow::Result;
 use browser::Browser;

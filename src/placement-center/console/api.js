@@ -130,8 +130,13 @@ export async function download(path) {
     const response = await send(path, { signal: late.signal }).finally(() => clearTimeout(timer));
     if (!response.ok) return parsed(response, path);
     const file = await response.blob().catch(() => Promise.reject(new Error('The download was interrupted.')));
+    return saveFile(file, /filename="(.*)"/.exec(response.headers.get('content-disposition'))[1]);
+}
+
+/** Has the browser save a blob, and returns the file's name. */
+export function saveFile(file, name) {
     const link = document.createElement('a');
-    link.download = /filename="(.*)"/.exec(response.headers.get('content-disposition'))[1];
+    link.download = name;
     link.href = URL.createObjectURL(file);
     link.click();
     URL.revokeObjectURL(link.href);

@@ -11,7 +11,8 @@ const UNDERSTOOD = 'understood';
 
 /**
  * Puts a question, with fields if it has any, and has `run` act on the answers. What `run` is refused is shown where it
- * was asked, so that it can be corrected. Resolves with what `run` returns; undefined: nothing was done. When `signal` is
+ * was asked, with the elements in its `details`, so that it can be corrected.
+ * Resolves with what `run` returns; undefined: nothing was done. When `signal` is
  * aborted, nobody wants to know any more. While `run` acts, the question stays: it can no longer be taken back, and what
  * comes of it has to be seen. The second argument of `run` has only the fields that were edited. `preview` gets the
  * form and a function that says whether the question may be confirmed, and returns an element that stands below the
@@ -24,7 +25,7 @@ export function ask({ title, text, fields = [], confirm, danger = false, run, pr
         let done;
         let isRunning = false;
         let isReady = true;
-        const answer = h('div');
+        const answer = h('div', { class: 'preview' });
         const findings = h('div', { class: 'preview' });
         /** The answers whose findings are shown, as JSON. */
         let reviewed = null;
@@ -66,7 +67,10 @@ export function ask({ title, text, fields = [], confirm, danger = false, run, pr
                 dialog.close();
             } catch (error) {
                 hold(false);
-                answer.replaceChildren(problem(error));
+                // The failure may have changed what the answers would do.
+                forget(event);
+                answer.replaceChildren(problem(error), ...(error.details ?? []));
+                answer.scrollIntoView({ block: 'nearest' });
             }
         };
         const cancel = button('Cancel', () => dialog.close());

@@ -1,6 +1,6 @@
 // What the brokers of a cluster are told to go by, and how much may move among them at once.
 
-import { change, query } from '../api.js';
+import { change, get, query } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { choice, editing, filter, number } from '../form.js';
@@ -115,7 +115,22 @@ function tell({ version, path, isGroup }, values) {
     return change('PATCH', path, { values, expected_version: version });
 }
 
+async function reloaded(config) {
+    const current = await get(config.path);
+    if (!config.isGroup) return { ...config, values: current.values, version: current.version };
+    return { ...config, values: current.settings ?? {}, version: current.settings_version ?? 0 };
+}
+
+function conflict(name, value) {
+    const error = new Error(`The setting ${name} was ${value === undefined ? 'removed' : 'changed'} in the meantime.`);
+    error.hint = 'Your draft is kept above. Save again to store it all the same.';
+    if (value !== undefined) error.details = [h('b', null, 'The value now'), h('pre', { tabindex: 0 }, value)];
+    return error;
+}
+
 function setting(config, name, value = '') {
+    /** The settings that a change expects. After a conflict, they are the newer ones. */
+    let base = config;
     const field = { name: 'value', label: 'Value', lines: 3, value };
     return {
         title: name ?? 'New setting',
@@ -127,7 +142,17 @@ function setting(config, name, value = '') {
             if (!name && Object.hasOwn(config.values, named)) throw new Error(`${named} exists. Edit it instead.`);
             return config.isGroup ? previewChange(config.path, { settings: { [named]: next } }) : {};
         },
-        run: ({ setting: named = name, value: next }) => tell(config, { [named]: next }),
+        run: async ({ setting: named = name, value: next }) => {
+            try {
+                return await tell(base, { [named]: next });
+            } catch (error) {
+                if (error.code !== 'stale_epoch') throw error;
+                const seen = base.values[named];
+                base = await reloaded(config);
+                if (base.values[named] === seen) return tell(base, { [named]: next });
+                throw conflict(named, base.values[named]);
+            }
+        },
     };
 }
 
