@@ -4,8 +4,8 @@ use anyhow::{Context, Result};
 use harness::client;
 use protocol::placement::v1::coordination_service_client::CoordinationServiceClient;
 use protocol::placement::v1::{
-    AcknowledgeRequest, ClusterName, Instance, NodeOwner, Owner, RegisterInstanceRequest, Session,
-    owner,
+    AcknowledgeRequest, AcquireRequest, ClusterName, Holder, Identity, Instance, Kind, NodeOwner,
+    Owner, RegisterInstanceRequest, Session, owner,
 };
 use tokio::runtime::Runtime;
 
@@ -41,6 +41,35 @@ pub fn acknowledge(fixture: &Fixture, broadcast: u64, node: u32, error: &str) ->
         let channel = client::connect(&fixture.grpc()?).await?;
         let mut client = CoordinationServiceClient::new(channel);
         client.acknowledge(request).await?;
+        Ok(())
+    })
+}
+
+/// Acquires a lock with a lease, as the process 4242 on the host `web-7`.
+pub fn lock(fixture: &Fixture, name: &str, lease: &str) -> Result<()> {
+    let holder = Holder {
+        owner: Some(Owner {
+            owner: Some(owner::Owner::Lease(i64::from_str_radix(lease, 16)?)),
+        }),
+        identity: Some(Identity {
+            address: "web-7".to_owned(),
+            process_id: 4242,
+            incarnation: vec![7; 16].into(),
+            ..Identity::default()
+        }),
+        ..Holder::default()
+    };
+    let request = AcquireRequest {
+        cluster: cluster(),
+        kind: Kind::Lock.into(),
+        name: name.to_owned(),
+        holder: Some(holder),
+        ..AcquireRequest::default()
+    };
+    Runtime::new()?.block_on(async {
+        let channel = client::connect(&fixture.grpc()?).await?;
+        let mut client = CoordinationServiceClient::new(channel);
+        client.acquire(request).await?;
         Ok(())
     })
 }

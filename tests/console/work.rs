@@ -60,3 +60,48 @@ fn conflict_shows_the_other_value_and_keeps_the_draft() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn lock_shows_its_process_and_its_lease_shows_the_lock() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        fixture.post("/v1/clusters", r#"{"kind":"example","name":"test"}"#)?;
+        let lease = fixture.lease()?;
+        peers::lock(fixture, "nightly", &lease)?;
+        browser.go("locks?cluster=example%3Atest")?;
+        browser.sees(&["web-7, process 4242"])?;
+        browser.click(&format!("Lease {lease}"))?;
+        browser.sees(&["lock nightly", "example:test"])?;
+        browser.click("Revoke")?;
+        browser.sees(&["It holds or waits for lock nightly"])?;
+        browser.ensure_no_errors(None)
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn user_finds_its_prefixes_and_opens_its_lease() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        make_root(fixture, "secret")?;
+        fixture.post("/v1/users", r#"{"name":"ann","password":"secret"}"#)?;
+        fixture.post("/v1/roles", r#"{"name":"app"}"#)?;
+        fixture.put("/v1/roles/app/permissions?access=readwrite&prefix=app/", "")?;
+        fixture.put("/v1/users/ann/roles/app", "")?;
+        let lease = fixture.lease()?;
+        fixture.put(&format!("/v1/kv/app/session?lease={lease}"), "1")?;
+        fixture.put("/v1/access", r#"{"restricted":true}"#)?;
+        browser.fill("name", "ann")?;
+        browser.fill("password", "secret")?;
+        browser.click("Sign in")?;
+        browser.closed()?;
+        browser.go("users")?;
+        browser.sees(&["Your access", "read and write app/*"])?;
+        browser.go("keys")?;
+        browser.sees(&["You may not read all of these keys"])?;
+        browser.screenshot("own-access")?;
+        browser.click("Browse")?;
+        browser.click("app/session")?;
+        browser.click(&format!("Lease {lease}"))?;
+        browser.sees(&["Remaining", "app/session", "Only root may list"])
+    })
+}

@@ -78,6 +78,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "pages/offsets.js",
     "pages/operators.js",
     "pages/overview.js",
+    "pages/own.js",
     "pages/plans.js",
     "pages/policy.js",
     "pages/preview.js",

@@ -66,7 +66,12 @@ function list(claims, kind, visit) {
 
 /** Threads that share an owner are told apart by an id of their own. */
 function holding(holder) {
-    return [owner(holder.owner), holder.id && h('small', null, ` ${holder.id}`)];
+    const process = holder.identity && h('small', { class: 'below' }, processOf(holder.identity));
+    return [owner(holder.owner), holder.id && h('small', null, ` ${holder.id}`), process];
+}
+
+function processOf({ address, process_id: id, started_ms: started }) {
+    return [address, id && `process ${id}`, started && `started ${clock(started)}`].filter(Boolean).join(', ');
 }
 
 function about(told, kind, visit) {
@@ -101,11 +106,15 @@ function queue(waiting) {
     });
 }
 
-function takeAway({ name, token, waiting }, kind, visit) {
+function takeAway({ name, holder, token, waiting }, kind, visit) {
     const heir = waiting.length > 0 ? 'The next waiter acquires it immediately.' : 'It becomes free.';
     const question = {
         title: `Force release of ${name}?`,
-        text: [heir, 'The current holder may keep working until it notices. Only the fencing token prevents that.'],
+        text: [
+            h('p', null, `${KINDS[kind].holder}: `, holding(holder)),
+            heir,
+            'The current holder may keep working until it notices. Only the fencing token prevents that.',
+        ],
         confirm: 'Force release',
         danger: true,
         // From whom it is seen with, and not from the next who has got it meanwhile.

@@ -12,6 +12,7 @@ import { count, plural } from '../words.js';
 import { deadlineOf, labelsOf } from './attributes.js';
 import { folders } from './folders.js';
 import { about, writing, written } from './key.js';
+import { loadOwnAccess, ownAccess } from './own.js';
 import { loadVersions } from './versions.js';
 
 export default {
@@ -24,10 +25,11 @@ export default {
             folders(visit).catch(onlySome),
             key && visit.look(`/v1/kv/${escaped(key)}${query({ revision })}`),
         ]);
-        return { page, item, past: versions && item?.version && (await loadVersions(item, visit)) };
+        const own = page.refused && (await loadOwnAccess(visit));
+        return { page, item, own, past: versions && item?.version && (await loadVersions(item, visit)) };
     },
 
-    view({ page, item, past }, visit) {
+    view({ page, item, own, past }, visit) {
         const { prefix = '', label = '' } = visit.values;
         const add = acting(visit)('New key', writing(visit, prefix), written, { kind: 'primary' });
         const labeled = field('Label', label, (value) => visit.filter({ label: value }), {
@@ -39,6 +41,7 @@ export default {
             item && about(item, past, visit),
             prefix && crumbs(prefix, visit),
             list(page, prefix, visit),
+            own && ownAccess(own),
             pager(visit, page.next),
         ];
     },
@@ -67,7 +70,7 @@ function list({ rows, refused }, prefix, visit) {
         small: true,
         rows,
         key: ({ folder, item }) => folder ?? item.key_base64,
-        none: refused ? 'You may not read all of these keys. Enter a longer prefix.' : none,
+        none: refused ? 'You may not read all of these keys. Browse a prefix of yours.' : none,
         chosen: ({ item }) => item && name(item) === visit.values.key,
         columns: [
             { name: 'Key', cell: (row) => [open(row), row.item && marks(row.item).map((it) => [' ', mark(it)])] },

@@ -5,14 +5,16 @@ import { legible, name } from '../bytes.js';
 import { choose, detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
+import { field, filter } from '../form.js';
 import { paged, pager } from '../pager.js';
-import { bar, facts, link } from '../parts.js';
+import { bar, facts, link, notice, section } from '../parts.js';
 import { table } from '../table.js';
 import { to } from '../visit.js';
-import { count, plural, span } from '../words.js';
+import { count, listed, plural, span } from '../words.js';
 
 /** Keys of a lease that are listed. */
 const LISTED = 200;
+const ONLY_ROOT = 'Only root may list all leases. Enter the ID of yours, or follow the link from its key or lock.';
 
 export default {
     title: 'Leases',
@@ -21,21 +23,57 @@ export default {
     async load(visit) {
         const { lease } = visit.values;
         const [page, chosen] = await Promise.all([
-            paged(visit, '/v1/leases'),
-            lease && visit.look(`${path`/v1/leases/${lease}`}?keys`),
+            paged(visit, '/v1/leases').catch((error) => (error.status === 403 ? {} : Promise.reject(error))),
+            lease && loadLease(lease, visit),
         ]);
         return { page, chosen };
     },
 
     view({ page, chosen }, visit) {
+        const open = (id) => visit.filter({ lease: id.toLowerCase() });
+        const digits = { name: 'lease', pattern: '[0-9a-fA-F]{1,16}', placeholder: 'hexadecimal' };
         return [
+            filter(field('Lease ID', visit.values.lease ?? '', open, digits)),
             page.count > 0 && h('p', { class: 'summary', 'data-key': 'summary' }, plural(page.count, 'lease')),
             chosen && about(chosen, visit),
-            list(page.leases, visit),
+            page.leases ? list(page.leases, visit) : h('p', { class: 'none' }, ONLY_ROOT),
             pager(visit, page.next),
         ];
     },
 };
+
+/** A lease with its keys, and with its entries in the clusters that the user may read. */
+async function loadLease(id, visit) {
+    const [lease, { clusters = [], incomplete, error }] = await Promise.all([
+        visit.look(`${path`/v1/leases/${id}`}?keys`),
+        visit.look('/v1/clusters'),
+    ]);
+    if (lease.error) return lease;
+    const lists = await Promise.all(clusters.map(({ cluster }) => visit.look(path`/v1/clusters/${cluster}/leases/${id}`)));
+    const owned = lists.flatMap(({ entries = [] }, at) => entries.map((entry) => ({ ...entry, ...clusters[at] })));
+    const isPartial = incomplete || error || lists.some((one) => one.error || one.count > one.entries.length);
+    return { ...lease, owned, isPartial };
+}
+
+function entryName({ kind, name: named, instance }) {
+    return instance === null ? `${kind} ${named}` : `instance ${instance} of ${named}`;
+}
+
+function ownedSection(owned, isPartial) {
+    const href = ({ kind, name: named, cluster }) =>
+        kind === 'instance' ? to('services', { cluster, service: named }) : to(`${kind}s`, { cluster, name: named });
+    const entries = table({
+        label: 'Entries of the lease',
+        rows: owned,
+        key: (entry) => `${entry.cluster} ${entryName(entry)}`,
+        none: 'No lock, name, election or instance.',
+        columns: [
+            { name: 'Entry', cell: (entry) => link(entryName(entry), href(entry)) },
+            { name: 'Cluster', cell: ({ cluster }) => cluster },
+        ],
+    });
+    return section('Holds or waits for', null, entries, isPartial && notice('', 'It may own more than you can see here.'));
+}
 
 function list(leases, visit) {
     return table({
@@ -55,11 +93,12 @@ function list(leases, visit) {
 
 function about(told, visit) {
     const { lease } = visit.values;
-    const ending = ({ keys }) => ({
+    const ending = ({ keys, owned }) => ({
         title: `Revoke lease ${lease}?`,
         text: [
             keys.length > 0 ? `Its ${plural(keys.length, 'key')} will be deleted.` : 'It has no keys.',
             'Locks, names, leaderships and service instances that it owns end too.',
+            owned.length > 0 && notice('warn', `It holds or waits for ${listed(owned.map(entryName))}.`),
         ],
         confirm: 'Revoke lease',
         danger: true,
@@ -71,12 +110,13 @@ function about(told, visit) {
         title: `Lease ${lease}`,
         told,
         tools: (one) => acting(visit)('Revoke', ending(one), 'The lease was revoked.', { kind: 'danger' }),
-        view: ({ remaining_ms: left, ttl, keys }) => [
+        view: ({ remaining_ms: left, ttl, keys, owned, isPartial }) => [
             facts([
                 ['Remaining', span(left), bar(left / (ttl * 1_000))],
                 ['Time to live', span(ttl * 1_000)],
             ]),
             keysOf(keys),
+            ownedSection(owned, isPartial),
         ],
     });
 }

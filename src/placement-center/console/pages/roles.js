@@ -102,7 +102,7 @@ function isForAllKeys({ key, range_end: end }) {
     return key === '\0' && end.key === '\0';
 }
 
-function described(permission) {
+export function described(permission) {
     const { access: kind, range_end: end, prefix } = permission;
     if (isForAllKeys(permission)) return h('span', null, ACCESS[kind], ' all keys');
     const first = legible(permission);

@@ -4,10 +4,11 @@ import { change, get, path, post, user as signedIn } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { oneOf } from '../form.js';
-import { notice, section } from '../parts.js';
+import { notice, problem, section } from '../parts.js';
 import { table } from '../table.js';
 import { listed } from '../words.js';
 import { called } from './broker.js';
+import { loadOwnAccess, ownAccess } from './own.js';
 import { ROOT, newRole, roleTable } from './roles.js';
 import { dependents, unchanged } from './safeguards.js';
 
@@ -110,15 +111,15 @@ export default {
     every: 10_000,
 
     async load(visit) {
-        const [{ restricted }, { users }, { roles }] = await Promise.all([
-            visit.get('/v1/access'),
-            visit.get('/v1/users'),
-            visit.get('/v1/roles'),
-        ]);
+        const [{ restricted }, { users, error }] = await Promise.all([visit.get('/v1/access'), visit.look('/v1/users')]);
+        if (error?.status === 403) return { error, own: await loadOwnAccess(visit) };
+        if (error) throw error;
+        const { roles } = await visit.get('/v1/roles');
         return { restricted, users, roles, atRisk: restricted ? [] : await lockouts(visit, users) };
     },
 
-    view({ restricted, users, roles, atRisk }, visit) {
+    view({ restricted, users, roles, atRisk, error, own }, visit) {
+        if (own) return [problem(error), ownAccess(own)];
         const act = acting(visit);
         const primary = { kind: 'primary' };
         return [

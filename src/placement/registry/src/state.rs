@@ -154,7 +154,7 @@ impl State {
     }
 
     /// The keys of the entries that an owner holds or waits for. Pass `cluster` for a broker, whose id is per cluster.
-    pub(crate) fn owned_by(&self, cluster: Option<ClusterId>, owner: Owner) -> Vec<EntryKey> {
+    pub fn owned_by(&self, cluster: Option<ClusterId>, owner: Owner) -> Vec<EntryKey> {
         let first = EntryKey {
             cluster: cluster.unwrap_or(ClusterId(0)),
             key: Key::Broker(BrokerId(0)),

@@ -38,6 +38,14 @@ pub struct UserView {
     pub clusters: BTreeMap<String, String>,
 }
 
+/// The caller, and what its roles permit.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct OwnAccess {
+    /// Null for a request without a user.
+    pub user: Option<String>,
+    pub roles: Vec<RoleView>,
+}
+
 /// A user name and password.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

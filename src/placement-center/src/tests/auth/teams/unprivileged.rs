@@ -23,7 +23,7 @@ const WITHOUT_A_USER: &str = "AuthStatus Authenticate get_access log_in get_open
 /// In addition. Lists and events leave out what the user may not read, and it can change only its own leases.
 /// `Alarm` is called to raise one, and any user may list them.
 /// `Pipeline`, both `Txn` and etcd's `Watch` get through without operations, and authorize each one that they carry.
-const WITHOUT_A_ROLE: &str = "GetApiLevel Status MemberList UserGet log_out \
+const WITHOUT_A_ROLE: &str = "GetApiLevel Status MemberList UserGet log_out get_own_access \
     get_status get_status_history get_leader list_members get_member check_member \
     LeaseGrant LeaseKeepAlive LeaseLeases LeaseRevoke LeaseTimeToLive grant_lease get_lease renew_lease revoke_lease \
     ListClusters list_clusters follow_events Pipeline Txn NativeTxn Watch";

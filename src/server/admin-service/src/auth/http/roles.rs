@@ -8,6 +8,7 @@ use axum::extract::{Request, State};
 use bytes::Bytes;
 use frontend::audit::wording;
 use frontend::error::ServiceError;
+use frontend::raft::Caller;
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
@@ -17,7 +18,7 @@ use http::StatusCode;
 use protocol::authpb::permission::Type;
 use protocol::placement::internal::v1::PermissionOfRole;
 use protocol::placement::internal::v1::auth_change::Change;
-use rest_types::auth::{NewRole, PermissionView, RoleView, Roles};
+use rest_types::auth::{NewRole, OwnAccess, PermissionView, RoleView, Roles};
 use rest_types::key::Key;
 use state_machine::auth::{Permission, Rejection};
 use state_machine::kv::prefix_end;
@@ -54,6 +55,15 @@ pub fn routes() -> Api<Shared> {
             "/v1/roles",
             list,
             about("list_roles", "Lists the roles with their permissions.").returns::<Roles>(200),
+        )
+        .get(
+            "/v1/access/own",
+            own,
+            about(
+                "get_own_access",
+                "Shows the caller's roles with their permissions.",
+            )
+            .returns::<OwnAccess>(200),
         )
         .post(
             "/v1/roles",
@@ -108,6 +118,18 @@ async fn list(State(shared): State<Shared>) -> Result<Json<Roles>, ApiError> {
         .filter_map(|role| Some(role_view(&users, role, &users.permissions(role)?)));
     let roles = roles.collect();
     Ok(Json(Roles { roles }))
+}
+
+async fn own(State(shared): State<Shared>) -> Result<Json<OwnAccess>, ApiError> {
+    let user = Caller::user();
+    let users = shared.users().await?;
+    let known = user.as_deref().and_then(|name| users.user(name));
+    let names = known.map(|known| known.roles()).unwrap_or_default();
+    // The role `root` need not have been added.
+    let view =
+        |role: &String| role_view(&users, role, &users.permissions(role).unwrap_or_default());
+    let roles = names.iter().map(view).collect();
+    Ok(Json(OwnAccess { user, roles }))
 }
 
 async fn one(

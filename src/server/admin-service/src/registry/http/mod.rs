@@ -3,6 +3,7 @@
 
 mod claims;
 mod fleet;
+mod leases;
 mod services;
 mod view;
 
@@ -80,6 +81,7 @@ pub fn routes() -> Api<Shared> {
         .merge(claims::routes())
         .merge(services::routes())
         .merge(fleet::routes())
+        .merge(leases::routes())
 }
 
 /// Documents the response schema of a kind: one entry, or a list in the field `list`.

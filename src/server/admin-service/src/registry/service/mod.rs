@@ -104,6 +104,15 @@ impl<'a> Registry<'a> {
         found.ok_or_else(|| missing(format_args!("{kind} {name:?}")))
     }
 
+    /// The keys of a cluster's entries that a lease holds or waits for.
+    pub async fn owned_by_lease(self, cluster: &ClusterName, lease: i64) -> Result<Vec<EntryKey>> {
+        let cluster = self.store.cluster(cluster).await?;
+        let owner = Owner::Lease(lease);
+        Ok(self
+            .local()
+            .read(|state| state.owned_by(Some(cluster), owner)))
+    }
+
     /// The registry as of the newest entry that this member has applied.
     fn local(self) -> &'a RegistryReader {
         &self.store.raft.published.registry

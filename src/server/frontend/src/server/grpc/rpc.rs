@@ -251,8 +251,9 @@ rpcs! {
         // Probes and metrics collectors have no user.
         PUBLIC: get_health get_liveness get_liveness_check get_readiness get_readiness_check get_metrics;
         PUBLIC: get_version get_openapi;
-        USER: get_status_history follow_events check_member log_out;
+        USER: get_status_history follow_events check_member log_out get_own_access;
         READ: get_cluster get_cluster_health list_intents preview_recovery list_consumer_groups get_consumer_group;
+        READ: list_lease_entries;
         ADMIN: reset_consumer_group update_consumer_group evict_consumer delete_consumer_group;
         ADMIN: reset_consumer_group_exactly delete_consumer_groups preview_group_change;
         ROOT: list_audit get_config get_log_level set_log_level raise_data_format set_cluster_access;
