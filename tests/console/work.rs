@@ -105,3 +105,31 @@ fn user_finds_its_prefixes_and_opens_its_lease() -> Result<()> {
         browser.sees(&["Remaining", "app/session", "Only root may list"])
     })
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn overview_forecasts_a_failure_and_consumer_groups_sort_by_lag() -> Result<()> {
+    let fixture = Fixture::small(3, 2)?;
+    fixture.brokers.probe("orders")?;
+    for (name, offset) in [("archive", 1), ("billing", 0)] {
+        let store = json!({ "offsets": [{ "group": "orders", "shard": 0, "offset": offset }] });
+        fixture.post(
+            &format!("{FLEET}/consumers/{name}/offsets"),
+            &store.to_string(),
+        )?;
+    }
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.sees(&["If one more broker fails, the others take over"])?;
+    fixture.patch(
+        &format!("{FLEET}/groups/orders"),
+        r#"{"policy":{"min_isr":3}}"#,
+    )?;
+    browser.sees(&["up to 2 of 2 partitions can stop taking writes"])?;
+    browser.go("consumers")?;
+    browser.click("Lag in records")?;
+    browser.has("th[aria-sort=ascending]")?;
+    browser.click("Lag in records")?;
+    browser.has("th[aria-sort=descending]")?;
+    browser.has("[data-key='row billing'] + [data-key='row archive']")?;
+    browser.ensure_no_errors(None)
+}

@@ -63,6 +63,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "pages/copies.js",
     "pages/counters.js",
     "pages/events.js",
+    "pages/exposure.js",
     "pages/folders.js",
     "pages/forecast.js",
     "pages/groups.js",

@@ -23,6 +23,8 @@ import { headline, warningMarks, warningsOf, withCauses } from './warnings.js';
  * @typedef {{ group: string, shards?: { number: number, lag: number | null }[], error?: Error }} Offsets
  * @typedef {{ all: Consumer[], chosen?: import('./subscription.js').Subscription }} Page
  * @typedef {{ name: string, topics: Consumer[] }} Row
+ * @typedef {{ sort?: string, value?: (row: Row) => string | number }} Sortable
+ * @typedef {Sortable & { name: string, align?: string, cell: (row: Row) => unknown }} Column
  */
 
 const LISTED = 100;
@@ -168,7 +170,7 @@ function topicsOf({ topics }) {
 /**
  * @param {Row[]} rows
  * @param {string} [topic] The one whose offsets a link opens.
- * @returns {{ name: string, align?: string, cell: (row: Row) => unknown }[]}
+ * @returns {Column[]}
  */
 function columns(rows, topic) {
     const known = (/** @type {Row} */ { topics }) => sumOf(topics.map(({ lag }) => lag));
@@ -182,8 +184,13 @@ function columns(rows, topic) {
     };
     const named = (/** @type {Row} */ { name }) => link(name, to('consumers', { topic, consumer: name }));
     return [
-        { name: 'Consumer group', cell: (row) => [named(row), warningMarks(row.topics)] },
+        {
+            name: 'Consumer group',
+            sort: 'name',
+            value: ({ name }) => name,
+            cell: (row) => [named(row), warningMarks(row.topics)],
+        },
         { name: 'Members', cell: readers },
-        { name: 'Lag in records', align: 'number', cell: behind },
+        { name: 'Lag in records', align: 'number', sort: 'lag', value: (row) => known(row).value ?? -1, cell: behind },
     ];
 }

@@ -13,6 +13,7 @@ import { committed, trends } from '../trends.js';
 import { NO_ACCESS, NO_BROKERS, to } from '../visit.js';
 import { bytes, count, span } from '../words.js';
 import { attention } from './attention.js';
+import { exposure } from './exposure.js';
 import { withCauses } from './warnings.js';
 
 /** Followers that lack more entries than this are worth a word. */
@@ -61,6 +62,7 @@ export default {
                 drawn(charts.brokers),
                 brokers?.error && problem(brokers.error),
                 fleetTable(brokers),
+                !visit.isOutdated && brokers?.fleets.map(exposure),
             ),
             section('Center', dim('It stores placement, offsets and keys, but no records'), drawn(charts.center)),
             section('Members', handOver, memberTable(members)),
@@ -86,13 +88,16 @@ async function askForBrokers(visit) {
         return { ...fleet, brokers: nodes };
     };
     const fleets = await Promise.all(asked.map((fleet) => fleet.then(withBrokers)));
-    const troubled = fleets.filter(
-        ({ health, brokers }) => health.problems?.length || health.intents?.length || brokers.length,
-    );
+    const troubled = fleets.filter(namesBrokers);
     await Promise.all(troubled.map(({ cluster }) => loadNames(cluster)));
     const failure = error ?? fleets.find(({ health }) => health.error)?.health.error;
     visit.kept.brokers = { fleets, incomplete, error: failure };
     visit.draw();
+}
+
+/** Whether the overview has something to say of a cluster's brokers. */
+function namesBrokers({ health: { problems = [], intents = [], one_more_lost: next }, brokers }) {
+    return problems.length + intents.length + brokers.length > 0 || next?.unwritable > 0;
 }
 
 function memberTable(members) {
