@@ -133,3 +133,25 @@ fn overview_forecasts_a_failure_and_consumer_groups_sort_by_lag() -> Result<()> 
     browser.has("[data-key='row billing'] + [data-key='row archive']")?;
     browser.ensure_no_errors(None)
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn new_plan_opens_on_screen_and_outlasts_a_reload() -> Result<()> {
+    let mut fixture = Fixture::small(3, 12)?;
+    fixture.brokers.add(4, "r4")?;
+    fixture.until(&format!("{FLEET}/nodes/4"), |node| {
+        node["status"] == "serving"
+    })?;
+    for _ in 0..5 {
+        fixture.post(&format!("{FLEET}/plans"), "")?;
+    }
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("moves")?;
+    browser.confirm("", "New plan", "Compute")?;
+    browser.has("#page > .panel:first-child h2:focus")?;
+    browser.has("[aria-label=Plans]:not(:has(button.primary))")?;
+    browser.reload()?;
+    browser.sees(&["Predicted effect", "Approve"])?;
+    browser.screenshot("plan-new")?;
+    browser.ensure_no_errors(None)
+}

@@ -40,7 +40,7 @@ function header(heading, tools) {
 /** A section about the one thing that somebody has chosen. */
 export function panel(title, tools, ...content) {
     const heading = h('h2', { tabindex: -1 }, title);
-    return h('section', { class: 'panel', 'data-key': 'panel' }, header(heading, tools), content);
+    return h('section', { class: 'panel', 'data-key': `panel ${heading.textContent}` }, header(heading, tools), content);
 }
 
 /** Something that people should read. */

@@ -2,6 +2,7 @@
 
 import { post } from '../api.js';
 import { h } from '../dom.js';
+import { reveal } from '../frame.js';
 import { button, notice, panel } from '../parts.js';
 import { table } from '../table.js';
 import { withTerms } from '../terms.js';
@@ -21,9 +22,10 @@ export function wondering(nodes, visit) {
         fields: [{ name: 'event', label: 'What if', options }],
         confirm: 'Compute',
         run: ({ event }) => post(`${visit.cluster}/simulate`, { events: [JSON.parse(event)] }),
-        goOn(told) {
+        async goOn(told) {
             visit.kept.foreseen = told;
-            return visit.refresh();
+            await visit.set({ plan: undefined });
+            reveal(null);
         },
     };
 }

@@ -37,6 +37,9 @@ export default {
         const act = acting(visit);
         const running = visit.values.running ?? 'yes';
         return [
+            chosen && planned(chosen, visit),
+            visit.kept.foreseen && foreseen(visit),
+            visit.kept.made?.id === null && idle(visit),
             copySection(copies, visit),
             section(
                 'Plans',
@@ -45,11 +48,8 @@ export default {
                     act('What if …', wondering(nodes, visit), null, { disabled: nodes.length === 0 }),
                     act('New plan', making(visit), 'The plan was computed.', { kind: 'primary' }),
                 ],
-                visit.kept.foreseen && foreseen(visit),
-                visit.kept.made?.id === null && idle(visit),
                 planTable(plans.map((plan) => withMovesLeft(plan, copies.intents)), visit),
             ),
-            chosen && planned(chosen, visit),
             section(
                 'Operators',
                 choice('Show', SHOWN, running, (value) => visit.set({ running: value })),

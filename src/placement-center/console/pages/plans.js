@@ -1,9 +1,10 @@
 // Plans: moves that were computed together, and are made when somebody approves.
 
-import { post } from '../api.js';
+import { ROOT, post } from '../api.js';
 import { choose, detail } from '../detail.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
+import { reveal } from '../frame.js';
 import { broker, shard } from '../links.js';
 import { aliasOf } from '../names.js';
 import { mark } from '../parts.js';
@@ -17,6 +18,16 @@ import { SPREADS } from './policy.js';
 const LISTED = 100;
 const KINDS = { proposed: 'warn', approved: 'busy', automatic: 'busy', done: 'good', cancelled: '' };
 
+/** Where this tab keeps the predicted effect of a cluster's newest plan, which the center does not store. */
+const MADE = `placement-plan${ROOT}`;
+
+/** Shows a plan, or the finding that none is needed. */
+async function open(id, visit) {
+    delete visit.kept.foreseen;
+    await visit.set({ plan: id === null ? undefined : String(id) });
+    reveal(null);
+}
+
 /** Has the fewest moves computed that put the cluster right. */
 export function making(visit) {
     return {
@@ -28,15 +39,19 @@ export function making(visit) {
         fields: [{ name: 'spread', label: 'For topics spread over', options: SPREADS }],
         confirm: 'Compute',
         run: ({ spread }) => post(`${visit.cluster}/plans`, { spread }),
-        goOn(made) {
+        async goOn(made) {
             visit.kept.made = made;
-            return visit.set({ plan: made.id === null ? undefined : String(made.id) });
+            sessionStorage.setItem(MADE + visit.cluster, JSON.stringify(made));
+            await open(made.id, visit);
         },
     };
 }
 
 export function planTable(plans, visit) {
     const isChosen = ({ id }) => String(id) === visit.values.plan;
+    // A plan is approved in its panel, beside its effect.
+    const tools = (plan) =>
+        plan.state === 'proposed' ? choose(visit, 'plan', String(plan.id), 'Review') : decisions(plan, visit);
     return table({
         label: 'Plans',
         rows: plans.slice(0, LISTED),
@@ -49,7 +64,7 @@ export function planTable(plans, visit) {
             { name: 'Moves left', align: 'number', cell: (plan) => count(plan.moves_left) },
             { name: 'Lower bound', align: 'number', cell: (plan) => count(plan.lower_bound) },
             { name: 'Created', cell: (plan) => clock(plan.created_ms) },
-            { name: '', align: 'tools', cell: (plan) => !isChosen(plan) && decisions(plan, visit) },
+            { name: '', align: 'tools', cell: (plan) => !isChosen(plan) && tools(plan) },
         ],
     });
 }
@@ -77,7 +92,7 @@ function decisions({ id, state, moves_left: left }, visit) {
         text: 'Creates a plan that moves the replicas back. Nothing moves until it is approved.',
         confirm: 'Create plan',
         run: () => post(`${visit.cluster}/plans/${id}/revert`),
-        goOn: (made) => visit.set({ plan: String(made.id) }),
+        goOn: (made) => open(made.id, visit),
     };
     const isOver = ['done', 'cancelled'].includes(state);
     return [
@@ -90,7 +105,7 @@ function decisions({ id, state, moves_left: left }, visit) {
 
 /** A stored plan: what it would come to if that is known, what it means for each broker, and its moves. */
 export function planned(told, visit) {
-    const { made } = visit.kept;
+    const made = JSON.parse(sessionStorage.getItem(MADE + visit.cluster));
     return detail(visit, {
         name: 'plan',
         title: `Plan ${visit.values.plan}`,
