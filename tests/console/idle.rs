@@ -25,13 +25,18 @@ pub struct IdleBrokers {
 impl IdleBrokers {
     /// Registers `count` brokers of a cluster `idle:spare`, in up to ten racks, with a heartbeat every `interval`.
     pub fn start(url: &str, count: u32, interval: Duration) -> Result<IdleBrokers> {
+        IdleBrokers::named(url, count, "", interval)
+    }
+
+    /// Like [`IdleBrokers::start`], with one alias for all, as the workers of one host have.
+    pub fn named(url: &str, count: u32, alias: &str, interval: Duration) -> Result<IdleBrokers> {
         let runtime = Runtime::new()?;
         // One for each broker would exceed the usual limit of 1,024 descriptors.
         let connections = (0..RACKS).map(|_| runtime.block_on(client::connect(url)));
         let connections = connections.collect::<Result<Vec<_>>>()?;
         let brokers = (1..=count).zip(connections.into_iter().cycle());
-        let heartbeats =
-            brokers.map(|(node, channel)| runtime.block_on(register(channel, node, interval)));
+        let heartbeats = brokers
+            .map(|(node, channel)| runtime.block_on(register(channel, node, alias, interval)));
         Ok(IdleBrokers {
             heartbeats: heartbeats.collect::<Result<_>>()?,
             _runtime: runtime,
@@ -44,7 +49,12 @@ impl IdleBrokers {
     }
 }
 
-async fn register(channel: Channel, node: u32, interval: Duration) -> Result<AbortHandle> {
+async fn register(
+    channel: Channel,
+    node: u32,
+    alias: &str,
+    interval: Duration,
+) -> Result<AbortHandle> {
     let mut client = PlacementServiceClient::new(channel);
     let cluster = Some(ClusterName {
         kind: "idle".to_owned(),
@@ -53,6 +63,7 @@ async fn register(channel: Channel, node: u32, interval: Duration) -> Result<Abo
     let request = RegisterNodeRequest {
         cluster: cluster.clone(),
         node,
+        alias: alias.to_owned(),
         incarnation: vec![7; 16].into(),
         labels: Some(Labels {
             rack: format!("r{}", node % RACKS),

@@ -1,6 +1,7 @@
 //! Work that an operator must be able to finish in the console.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -8,6 +9,7 @@ use serde_json::json;
 use super::browser::Browser;
 use super::edge_cases::{make_root, with_one_member};
 use super::fixture::{FLEET, Fixture};
+use super::idle::IdleBrokers;
 use super::peers;
 
 #[test]
@@ -154,4 +156,55 @@ fn new_plan_opens_on_screen_and_outlasts_a_reload() -> Result<()> {
     browser.sees(&["Predicted effect", "Approve"])?;
     browser.screenshot("plan-new")?;
     browser.ensure_no_errors(None)
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn brokers_of_one_alias_with_many_replicas_are_named_apart() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        let cluster = "/v1/clusters/idle:spare";
+        let _brokers = IdleBrokers::named(&fixture.grpc()?, 6, "web", Duration::from_millis(500))?;
+        fixture.until(&format!("{cluster}/health"), |health| {
+            health["nodes_not_serving"][0].is_null()
+        })?;
+        fixture.post(
+            &format!("{cluster}/groups"),
+            r#"{"name":"wide","shards":1500}"#,
+        )?;
+        for page in ["map", "brokers", "shards"] {
+            browser.go(&format!("{page}?cluster=idle%3Aspare"))?;
+            browser.has(&format!("#menu [aria-current=page][href*={page}]"))?;
+            browser.sees(&["web #1", "web #6"])?;
+            browser.screenshot(&format!("one-alias-{page}"))?;
+        }
+        browser.ensure_no_errors(None)
+    })
+}
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn names_of_dots_are_opened_and_deleted() -> Result<()> {
+    let fixture = Fixture::small(3, 1)?;
+    let browser = Browser::open(&fixture.url()?)?;
+    for name in [".", ".."] {
+        fixture.brokers.create_group(name, 1)?;
+        browser.go(&format!("groups?group={name}"))?;
+        browser.click("Delete")?;
+        browser.fill("repeated", name)?;
+        browser.click("Delete topic")?;
+        browser.closed()?;
+        browser.sees(&["New topic"])?;
+        ensure!(fixture.get(&format!("{FLEET}/groups"))?["groups"][1].is_null());
+
+        fixture.write(name, "dotted value")?;
+        browser.go(&format!("keys?key={name}"))?;
+        browser.confirm("dotted value", "Delete", "Delete")?;
+        browser.sees(&["There are no keys"])?;
+
+        fixture.post("/v1/users", &json!({ "name": name }).to_string())?;
+        browser.go("users")?;
+        browser.confirm("certificate only", "Delete", "Delete")?;
+        browser.sees(&["There are no users"])?;
+    }
+    Ok(())
 }

@@ -164,7 +164,12 @@ export function write(path, body, headers) {
 
 /** A path made of parts that may hold anything: path`/v1/clusters/${name}`. */
 export function path(literals, ...parts) {
-    return String.raw({ raw: literals }, ...parts.map((part) => encodeURIComponent(part)));
+    return String.raw({ raw: literals }, ...parts.map(segment));
+}
+
+/** A name in a path. A browser would resolve `.` and `..`, so they are escaped, and `send` escapes them again. */
+export function segment(name) {
+    return encodeURIComponent(name).replace(/^\.\.?$/, (dots) => '%2E'.repeat(dots.length));
 }
 
 /** A query of what is given; empty values are left out. */

@@ -1,5 +1,7 @@
 // Keys and values are bytes, most of them text. How they are written in addresses and for people.
 
+import { segment } from './api.js';
+
 /** Marks a key in an address of the console that is no text. */
 const BINARY = 'base64:';
 
@@ -26,7 +28,7 @@ export function nameOfText(key) {
 
 /** A key of that name in a path of the HTTP API. */
 export function escaped(named) {
-    if (!named.startsWith(BINARY)) return encodeURIComponent(named);
+    if (!named.startsWith(BINARY)) return segment(named);
     return Array.from(raw(named.slice(BINARY.length)), (byte) => `%${hex(byte)}`).join('');
 }
 

@@ -32,7 +32,19 @@ export async function loadNames(cluster) {
 async function fetchNames(cluster) {
     const response = await getLastKnown(path`/v1/clusters/${cluster}/nodes`);
     const { nodes } = /** @type {{ nodes: { id: number, alias: string }[] }} */ (response);
-    aliases.set(cluster, new Map(nodes.map(({ id, alias }) => [id, alias])));
+    learnNames(cluster, nodes);
+}
+
+/**
+ * Records the names of all brokers of a cluster. Brokers that share an alias, as the workers of one host do, get their
+ * ids appended.
+ * @param {string} cluster
+ * @param {{ id: number, alias: string }[]} nodes
+ */
+export function learnNames(cluster, nodes) {
+    const byAlias = Map.groupBy(nodes, ({ alias }) => alias);
+    const isShared = (/** @type {string} */ alias) => alias && byAlias.get(alias)?.length !== 1;
+    aliases.set(cluster, new Map(nodes.map(({ id, alias }) => [id, isShared(alias) ? `${alias} #${id}` : alias])));
 }
 
 /**

@@ -2,7 +2,7 @@
 
 import { getLastKnown, path, query } from './api.js';
 import { h, show } from './dom.js';
-import { loadNames, selectNames } from './names.js';
+import { aliasOf, learnNames, loadNames, selectNames } from './names.js';
 import { loading, notice, problem } from './parts.js';
 import * as pulse from './pulse.js';
 import { span } from './words.js';
@@ -74,10 +74,13 @@ export class Visit {
         return page.next ? page[name].concat(await this.all(page.next, name)) : page[name];
     }
 
-    /** The brokers of the cluster. A member without a leader has only their last known states. */
+    /** The brokers of the cluster, by distinct names. A member without a leader has only their last known states. */
     async brokers() {
         const { nodes } = await this.get(`${this.cluster}/nodes`);
-        return nodes.map((node) => ({ ...node, isLastKnown: this.#age !== undefined }));
+        const { cluster } = this.values;
+        learnNames(cluster, nodes);
+        const isLastKnown = this.#age !== undefined;
+        return nodes.map((node) => ({ ...node, alias: aliasOf(node.id, cluster) ?? '', isLastKnown }));
     }
 
     /** The path of the broker cluster that is looked at. */

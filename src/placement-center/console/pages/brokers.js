@@ -80,7 +80,7 @@ function rank(node) {
 function columns(visit) {
     const name = (node) => [
         choose(visit, 'node', String(node.id), called(node)),
-        node.alias && h('span', { class: 'dim' }, ` #${node.id}`),
+        node.alias && !node.alias.endsWith(` #${node.id}`) && h('span', { class: 'dim' }, ` #${node.id}`),
     ];
     const counted = (title, sort) => {
         const value = (node) => node[sort];

@@ -66,7 +66,8 @@ export default {
         if (nodes.length === 0) return h('p', { class: 'none' }, 'No broker of this cluster has registered.');
         const colors = { ...usage, byLoad: visit.values.color === 'load' };
         const chosen = nodes.find(({ id }) => String(id) === visit.values.node);
-        const tile = (/** @type {Broker} */ node) => brokerTile(node, isSmall ? shards : undefined, colors, visit);
+        const onCards = nodes.length <= CARDS_MAX ? shards.filter(() => isSmall) : undefined;
+        const tile = (/** @type {Broker} */ node) => brokerTile(node, onCards, colors, visit);
         const cards = racks(matching(nodes, words, visit)).map(([name, inside]) => rack(name, inside, tile));
         const recolor = (/** @type {string} */ color) => visit.set({ color });
         const cut = total > shards.length && `${count(shards.length)} of ${count(total)}, problems first`;

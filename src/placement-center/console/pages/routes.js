@@ -1,6 +1,6 @@
 // Every route of the HTTP API as this member describes it, and a form to try each of them.
 
-import { ROOT, query, send, user } from '../api.js';
+import { ROOT, query, segment, send, user } from '../api.js';
 import { indented } from '../bytes.js';
 import { choose, detail } from '../detail.js';
 import { h } from '../dom.js';
@@ -136,7 +136,7 @@ function written({ method, path, parameters, requestBody }, form) {
     const given = ({ name, in: place }) => form.get(`${place} ${name}`);
     const of = (place) => parameters.filter((parameter) => parameter.in === place && given(parameter));
     const target = of('path').reduce(
-        (target, parameter) => target.replace(`{${parameter.name}}`, encodeURIComponent(given(parameter))),
+        (target, parameter) => target.replace(`{${parameter.name}}`, segment(given(parameter))),
         path,
     );
     const asked = Object.fromEntries(of('query').map((parameter) => [parameter.name, given(parameter)]));
