@@ -208,3 +208,27 @@ fn names_of_dots_are_opened_and_deleted() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn logins_need_a_user_named_root_and_a_password_typed_twice() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        fixture.post("/v1/users", r#"{"name":"admin","password":"secret"}"#)?;
+        fixture.put("/v1/users/admin/roles/root", "")?;
+        browser.go("users")?;
+        browser.sees(&["a user named root"])?;
+        browser.has(".notice button:disabled")?;
+        browser.click("Add a user")?;
+        browser.fill("name", "root")?;
+        browser.fill("password", "secret")?;
+        browser.fill("again", "secert")?;
+        browser.click("Add")?;
+        browser.sees(&["The two passwords differ"])?;
+        ensure!(fixture.get("/v1/users")?["users"][1].is_null());
+        browser.fill("again", "secret")?;
+        browser.click("Add")?;
+        browser.closed()?;
+        ensure!(fixture.get("/v1/users/root")?["has_password"] == true);
+        Ok(())
+    })
+}

@@ -13,6 +13,7 @@ pub fn check_access(browser: &Browser, fixture: &Fixture) -> Result<()> {
         browser.click("Add a user")?;
         browser.fill("name", user)?;
         browser.fill("password", password)?;
+        browser.fill("again", password)?;
         browser.click("Add")?;
         browser.closed()?;
     }

@@ -92,18 +92,27 @@ function restricting(hasPassword, atRisk) {
     };
 }
 
+const AGAIN = { ...password(), name: 'again', label: 'Password again' };
+
 const NEW_USER = {
     title: 'Add a user',
     fields: [
         { name: 'name', label: 'Name', required: true, autocomplete: 'off' },
         { ...password(), hint: 'Without one, the user can authenticate only by certificate' },
+        AGAIN,
     ],
     confirm: 'Add',
-    run: (user) => post('/v1/users', user),
+    run: (given) => post('/v1/users', { name: given.name, password: repeated(given) }),
 };
 
 function password() {
     return { name: 'password', label: 'Password', kind: 'password', autocomplete: 'new-password' };
+}
+
+/** The password, if it was typed the same twice. */
+function repeated({ password: first, again }) {
+    if (first !== again) throw new Error('The two passwords differ.');
+    return first;
 }
 
 export default {
@@ -136,8 +145,8 @@ function access(restricted, users, atRisk, act) {
         return notice('good', text, act('Disable authentication', OPEN, 'Authentication is disabled.'));
     }
     const roots = users.filter(({ roles }) => roles.includes(ROOT));
-    const hasRoot = roots.length > 0;
-    const first = hasRoot ? '' : ' To enable authentication, first give a user the role root.';
+    const hasRoot = roots.some(({ name }) => name === ROOT);
+    const first = hasRoot ? '' : ' To enable authentication, first add a user named root, and grant it the role root.';
     const text = `Anyone who can reach this center can read and change everything.${first}`;
     const hasPassword = roots.some((user) => user.has_password);
     const question = restricting(hasPassword, atRisk);
@@ -200,10 +209,10 @@ function userTools({ name, roles: own }, roles, act) {
         title: `New password for ${name}`,
         text: 'Anyone signed in as this user must sign in again.',
         // An empty one would take the old one away and leave only certificates.
-        fields: [{ ...password(), required: true }],
+        fields: [{ ...password(), required: true }, AGAIN],
         confirm: 'Set',
         preview: dependents(() => logins(name)),
-        run: (body) => change('PUT', path`/v1/users/${name}/password`, body),
+        run: (given) => change('PUT', path`/v1/users/${name}/password`, { password: repeated(given) }),
     };
     const remove = {
         title: `Delete user ${name}?`,
