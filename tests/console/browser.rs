@@ -54,7 +54,7 @@ const READ: &str =
 /// Script: intercepts the console's requests.
 const INTERCEPT: &str = include_str!("answers.js");
 
-/// Script: lists layout and accessibility problems.
+/// Script: lists layout, wording and accessibility problems.
 const FAULTS: &str = include_str!("faults.js");
 
 /// A running browser with one window.

@@ -1,4 +1,4 @@
-// Returns a list of layout and accessibility problems. `arguments[0]` is the screen width.
+// Returns a list of layout, wording and accessibility problems. `arguments[0]` is the screen width.
 
 const [width] = arguments;
 const faults = [];
@@ -24,6 +24,20 @@ for (const it of document.querySelectorAll('button, a, input, select, textarea, 
     const labels = [...(it.labels ?? [])].map((label) => label.innerText).join('');
     const name = it.ariaLabel || it.title || labels || it.innerText;
     if (it.checkVisibility() && !name?.trim()) faults.push(`without a name: ${it.outerHTML.slice(0, 200)}`);
+}
+
+// Values and samples of code are shown as they are.
+const WORDING = {
+    backticks: /`/,
+    'the name of a type': /\b[iuf](8|16|32|64)\b|\b(Some|Offset|TimeMs|[A-Z][a-z]+Id)\(|\[object /,
+    'a raw float': /\d\.\d{5,}|\b\d(\.\d+)?e[-+]\d+\b/,
+};
+for (const it of document.querySelectorAll('body *:not(pre, pre *, textarea, noscript)')) {
+    const own = [...it.childNodes].filter((node) => node.nodeType === Node.TEXT_NODE).map((node) => node.data);
+    const text = [...own, it.title, it.type === 'number' ? it.value : ''].join(' ');
+    for (const [what, pattern] of Object.entries(WORDING)) {
+        if (pattern.test(text)) faults.push(`shows ${what}: ${text.slice(0, 200)}`);
+    }
 }
 
 // WCAG 2 contrast: at least 4.5:1 for text.

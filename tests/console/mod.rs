@@ -14,6 +14,7 @@ mod fleet;
 mod harm;
 mod idle;
 mod incident;
+mod long_names;
 mod pages;
 mod peers;
 mod proxy;

@@ -2,12 +2,12 @@
 
 import { h } from './dom.js';
 import { withNames } from './names.js';
-import { withTerms } from './terms.js';
+import { numberRefusal, withTerms } from './terms.js';
 import { bytes, listed, plural, span } from './words.js';
 
 /** A word with a colour: good, warn, bad, busy or none. */
 export function mark(word, kind, title) {
-    return h('span', { class: `mark ${kind ?? ''}`, title }, word);
+    return h('span', { class: `mark ${kind ?? ''}`, title: title?.replaceAll('`', '') }, word);
 }
 
 /** `spoken` is the name of a button for readers of screens, where the label is a sign. */
@@ -65,7 +65,7 @@ export function intentNotice({ title, state, remaining, unit, reason, remedy, ..
     const kind = { blocked: 'warn', cancelled: 'warn', done: 'good' }[state] ?? '';
     const verb = unit === 'brokers' ? 'still to do' : 'left';
     const left = state === 'done' || !remaining ? '' : `, ${plural(remaining, unit.replace(/s$/, ''))} ${verb}`;
-    const status = h('p', null, named(`${title}: ${state}${left}${reason ? `: ${reason}` : ''}`));
+    const status = h('p', null, prose(named(`${title}: ${state}${left}${reason ? `: ${reason}` : ''}`)));
     const advice = remedy && h('p', null, h('small', null, prose(named(remedy))));
     return notice(kind, h('div', { class: 'intent' }, status, more.copy && copyProgress(more.copy, named), advice));
 }
@@ -91,18 +91,20 @@ function copyProgress(copy, named) {
 /** What went wrong, and what can be done about it. */
 export function problem(error) {
     if (error.code === 'user_missing') return notice('warn', 'Sign in to see this.');
-    const message = withTerms(error.message);
+    const refusal = numberRefusal(error.message);
+    if (refusal) return notice('bad', refusal);
+    const message = h('p', null, prose(withTerms(error.message)));
     // The hint is for programs.
     if (error.status === 404) return notice('warn', message);
     return notice(
         error.status === 403 ? 'warn' : 'bad',
-        h('div', null, h('p', null, message), error.hint && h('p', null, h('small', null, error.hint))),
+        h('div', null, message, error.hint && h('p', null, h('small', null, prose(error.hint)))),
     );
 }
 
 /** Text with words that programs use, which stand between backticks. */
 export function prose(text) {
-    return text.split('`').map((part, at) => (at % 2 === 1 ? h('code', null, part) : part));
+    return text.split(/`([^`]*)`/).map((part, at) => (at % 2 === 1 ? h('code', null, part) : part));
 }
 
 /** A sentence of the server, with the console's words and the names of brokers. */

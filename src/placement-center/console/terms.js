@@ -9,6 +9,22 @@ const VERBATIM = /`[^`]*`|"[^"]*"|placement-ctl \S+|(?:[Cc]onsumer|[Aa]ssignment
 const TERM = /(?<![\w/:.=-])([Ss]hard|[Gg]roup)(s?)(?![\w/=-]|[.:]\w)((?<=roup) [\w.-]+)?/;
 const PATTERN = new RegExp(`${VERBATIM.source}|${TERM.source}`, 'g');
 
+/** How the server's JSON parser refuses a number. */
+const NUMBER_REFUSED = /^the body is not the expected JSON: .*?`([^`]*)`, expected ([iu])(\d+)\b.*/;
+
+/**
+ * Words the refusal of a number that does not fit its field without the name of a type; null for any other message.
+ * @param {string} message
+ * @returns {string | null}
+ */
+export function numberRefusal(message) {
+    const [, number, sign, bits] = NUMBER_REFUSED.exec(message) ?? [];
+    if (!number) return null;
+    const end = 2n ** BigInt(Number(bits) - Number(sign === 'i'));
+    const [least, most] = [sign === 'i' ? -end : 0n, end - 1n].map((limit) => limit.toLocaleString('en'));
+    return `${Number(number).toLocaleString('en')} is not a whole number from ${least} to ${most}.`;
+}
+
 /**
  * Turns "2 shards of group orders" into "2 partitions of topic orders".
  * @param {string} text A sentence of the server.

@@ -15,6 +15,11 @@ export function count(value) {
     return value === null || value === undefined ? '–' : NUMBER.format(value);
 }
 
+/** A quotient for a field: 0.17, and not 0.16666666666666666. */
+export function rounded(value) {
+    return Number(value < 1 ? value.toPrecision(2) : value.toFixed(2));
+}
+
 /** One thing, several things. */
 export function plural(value, one, many = `${one}s`) {
     return `${count(value)} ${value === 1 ? one : many}`;

@@ -55,7 +55,7 @@ export function attention(own, members, brokers) {
     if (error) found.push({ kind: 'bad', text: `Health is unknown: ${error.message}` });
     found.sort((one, other) => KINDS.indexOf(one.kind) - KINDS.indexOf(other.kind));
     const lines = found.map(({ kind, text, href, details = [] }) =>
-        notice(kind, details.length > 0 ? fold(text, details) : text, href && link('View', href)),
+        notice(kind, details.length > 0 ? fold(prose(text), details) : h('p', null, prose(text)), href && link('View', href)),
     );
     const calm = brokers?.incomplete ? 'Nothing that you may read needs attention.' : 'Nothing needs attention.';
     const quiet = brokers && members.length > 0 ? notice('good', calm) : loading();
@@ -83,7 +83,7 @@ function ofCenter(isOverQuota, members) {
     const down = members.filter(({ error }) => error);
     if (down.length > 0) {
         const names = down.map(({ member }) => pulse.called(member));
-        const details = down.map(({ error }, at) => h('p', null, `${names[at]}: ${error}`));
+        const details = down.map(({ error }, at) => h('p', null, prose(`${names[at]}: ${error}`)));
         const text = `${plural(down.length, 'member')} not responding: ${listed(names)}`;
         found.push({ kind: 'warn', text, details });
     }

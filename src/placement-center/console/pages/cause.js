@@ -2,8 +2,7 @@
 // Why a shard has a problem, and the safe remedy.
 
 import { h } from '../dom.js';
-import { withNames } from '../names.js';
-import { notice } from '../parts.js';
+import { notice, sentence } from '../parts.js';
 import { PROBLEMS, excuse, isBeingCopied, isDown } from '../problems.js';
 import { listed } from '../words.js';
 
@@ -37,8 +36,8 @@ export function cause(shard, replicas, isAssigned) {
         down.length > 0 && (down.length > 1 ? `Brokers ${names} are down.` : `Broker ${names} is down.`),
         shard.detail && `It is ${shard.state} on ${shard.detail}`,
     ];
-    const headline = h('b', null, withNames(causes.filter(Boolean).join(' ')));
-    const advice = withNames(remedy(shard, down, isAssigned));
+    const headline = h('b', null, sentence(causes.filter(Boolean).join(' ')));
+    const advice = sentence(remedy(shard, down, isAssigned));
     return notice(problem.kind, h('div', null, h('p', null, headline), h('p', null, advice)));
 }
 

@@ -6,7 +6,7 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { number } from '../form.js';
 import { intentNotice, notice, problem, section } from '../parts.js';
-import { bytes, count } from '../words.js';
+import { bytes, count, rounded } from '../words.js';
 
 /**
  * @typedef {import('../visit.js').Visit} Visit
@@ -17,6 +17,7 @@ import { bytes, count } from '../words.js';
 const COPY_RATE = 'placement.copy_rate';
 const MOVES_PAUSED = 'placement.moves_paused';
 const MIB = 1024 * 1024;
+const RATE_MIN_MIB = 0.001;
 const LISTED = 10;
 const WITHOUT_COPIES = ['maintenance', 'rolling_restart'];
 const UNFINISHED = ['progressing', 'blocked'];
@@ -57,14 +58,17 @@ export function copySection({ intents, values, error }, visit) {
  * @returns {HTMLElement}
  */
 function rateButton(rate, visit) {
-    const optional = { required: false, step: 'any', min: 1 / MIB, placeholder: 'unlimited' };
+    const optional = { required: false, step: 'any', min: RATE_MIN_MIB, placeholder: 'unlimited' };
     const question = {
         title: 'Copy rate',
         text: 'Limits what each broker copies in, and out, unless it has a rate of its own. Running copies follow it.',
-        fields: [number('rate', 'MiB per second', rate && rate / MIB, optional)],
+        fields: [number('rate', 'MiB per second', rate && Math.max(rounded(rate / MIB), RATE_MIN_MIB), optional)],
         confirm: 'Save',
-        run: (/** @type {{ rate: string }} */ { rate: wanted }) =>
-            save(visit, { [COPY_RATE]: wanted ? String(Math.round(Number(wanted) * MIB)) : null }),
+        // The field is rounded, so an untouched one must not be saved.
+        run: (/** @type {unknown} */ _, /** @type {{ rate?: string }} */ { rate: wanted }) =>
+            wanted === undefined
+                ? undefined
+                : save(visit, { [COPY_RATE]: wanted ? String(Math.round(Number(wanted) * MIB)) : null }),
     };
     return acting(visit)('Copy rate', question, 'The copy rate was changed.');
 }

@@ -2,9 +2,9 @@
 
 import { h } from '../dom.js';
 import { choice } from '../form.js';
-import { loadNames, withNames } from '../names.js';
+import { loadNames } from '../names.js';
 import { part, pager } from '../pager.js';
-import { mark } from '../parts.js';
+import { mark, sentence } from '../parts.js';
 import { follow } from '../stream.js';
 import { table } from '../table.js';
 import { clock, count, plain } from '../words.js';
@@ -61,7 +61,7 @@ export default {
                     { name: 'Time', cell: ({ time }) => h('time', null, clock(time)) },
                     { name: 'Type', cell: (event) => mark(plain(event.kind), color(event)) },
                     { name: 'Cluster', cell: ({ cluster }) => cluster ?? 'center' },
-                    { name: 'Event', cell: ({ text, cluster }) => withNames(text, cluster) },
+                    { name: 'Event', cell: ({ text, cluster }) => sentence(text, cluster) },
                     { name: 'Revision', align: 'number', cell: ({ revision }) => (revision ? count(revision) : '') },
                 ],
             }),

@@ -3,9 +3,8 @@
 import { post } from '../api.js';
 import { h } from '../dom.js';
 import { reveal } from '../frame.js';
-import { button, notice, panel } from '../parts.js';
+import { button, notice, panel, sentence } from '../parts.js';
 import { table } from '../table.js';
-import { withTerms } from '../terms.js';
 import { loadEffect } from '../utilization.js';
 import { count, plural } from '../words.js';
 
@@ -94,7 +93,9 @@ function standing({ before, after }, now = 'Now', end = 'After') {
 }
 
 function obstacles(blocked) {
-    const told = ({ reason, shards, example }) =>
-        notice('warn', `No move can fix ${plural(shards, 'partition')}, such as ${example}: ${withTerms(reason)}`);
+    const told = ({ reason, shards, example }) => {
+        const subject = `No move can fix ${plural(shards, 'partition')}${example ? `, such as ${example}` : ''}: `;
+        return notice('warn', h('p', null, subject, sentence(reason)));
+    };
     return blocked.map(told);
 }

@@ -65,7 +65,7 @@ function box({ shard, leader, lineage }, times) {
     const height = keyShare(lineage);
     const corner = { x: length(start / times.length), y: length(parseInt(first, 16) / HASHES) };
     const middle = { x: '50%', y: '50%' };
-    const causes = [reason, obstacle].map((text) => withTerms(text ?? ''));
+    const causes = [reason, obstacle].map((text) => withTerms(text ?? '').replaceAll('`', ''));
     const label = [shard, phase, leader === null && 'no leader', ...causes].filter(Boolean).join(' · ');
     const kind = (leader === null && 'bad') || (obstacle && 'warn') || phase;
     return svg(

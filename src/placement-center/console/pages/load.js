@@ -8,9 +8,8 @@ import { h } from '../dom.js';
 import { number } from '../form.js';
 import * as history from '../history.js';
 import { broker, shard } from '../links.js';
-import { withNames } from '../names.js';
 import { part, pager } from '../pager.js';
-import { facts, mark, notice, section } from '../parts.js';
+import { facts, mark, notice, section, sentence } from '../parts.js';
 import { table } from '../table.js';
 import { RESOURCES, heat, percent, shownResources } from '../utilization.js';
 import { plain, span } from '../words.js';
@@ -91,13 +90,13 @@ function summary({ nodes, waiting, left_out: leftOut, peak_permille: peak, lower
     if (nodes.every(({ reports }) => reports === 'missing')) {
         return notice('', 'No broker reports its load, so partitions are balanced by count.');
     }
-    if (waiting) return notice('warn', `Load balancing is waiting: ${withNames(waiting)}`);
+    if (waiting) return notice('warn', h('p', null, 'Load balancing is waiting: ', sentence(waiting)));
     if (nodes.every(({ capacity }) => RESOURCES.every(({ key }) => !capacity[key]))) {
         return notice('', 'No broker reports a capacity, so utilization is unknown.');
     }
     const figures = `Highest utilization ${percent(peak)}, lower bound ${percent(bound)}`;
-    const reasons = withNames(leftOut.join('; '));
-    if (leftOut.length > 0) return notice('warn', `${figures}. Left out of load balancing: ${reasons}`);
+    const reasons = sentence(leftOut.join('; '));
+    if (leftOut.length > 0) return notice('warn', h('p', null, `${figures}. Left out of load balancing: `, reasons));
     return h('p', { class: 'summary' }, figures);
 }
 

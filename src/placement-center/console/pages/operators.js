@@ -5,9 +5,8 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { shard } from '../links.js';
 import { aliasOf } from '../names.js';
-import { mark } from '../parts.js';
+import { mark, sentence } from '../parts.js';
 import { table } from '../table.js';
-import { withTerms } from '../terms.js';
 import { clock, plain } from '../words.js';
 
 /** Operators that are listed. */
@@ -38,7 +37,7 @@ export function operatorTable(operators, running, visit) {
 }
 
 function outcome({ state, reason }) {
-    return [mark(state, KINDS[state]), ' ', withTerms(reason ?? '')];
+    return [mark(state, KINDS[state]), ' ', sentence(reason ?? '')];
 }
 
 function giveUp({ id, shard: name, state }, visit) {

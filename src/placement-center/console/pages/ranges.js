@@ -5,9 +5,8 @@ import { path, query } from '../api.js';
 import { h } from '../dom.js';
 import { broker, shard as shardLink } from '../links.js';
 import { pager, part } from '../pager.js';
-import { mark, section } from '../parts.js';
+import { mark, section, sentence } from '../parts.js';
 import { table } from '../table.js';
-import { withTerms } from '../terms.js';
 import { loadUsage, shardLoad } from '../usage.js';
 import { plural } from '../words.js';
 import { keyShare, lineagePicture } from './lineage.js';
@@ -64,7 +63,7 @@ export function rangeSection(group, { open, sealed, hottest }, visit) {
         { name: 'Open partition', cell: title },
         { name: 'Keys', align: 'number', cell: ({ lineage }) => `${SHARE.format(100 * keyShare(lineage))} %` },
         { name: 'Leader', cell: leader },
-        { name: 'Origin', cell: ({ lineage }) => withTerms(lineage.reason || '–') },
+        { name: 'Origin', cell: ({ lineage }) => sentence(lineage.reason || '–') },
         { name: 'Load', align: 'number', cell: ({ shard }) => shardLoad(hottest.get(shard)) ?? '–' },
         {
             name: '',
@@ -92,7 +91,7 @@ function title({ shard, lineage: { phase, obstacle } }) {
     return [
         shardLink(shard),
         phase === 'sealing' && [' ', mark(phase, 'busy')],
-        obstacle && [' ', mark('not split', 'warn'), h('small', { class: 'below' }, withTerms(obstacle))],
+        obstacle && [' ', mark('not split', 'warn'), h('small', { class: 'below' }, sentence(obstacle))],
     ];
 }
 

@@ -6,8 +6,7 @@ import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { number } from '../form.js';
 import { broker } from '../links.js';
-import { withNames } from '../names.js';
-import { bar, facts, mark, section } from '../parts.js';
+import { bar, facts, mark, section, sentence } from '../parts.js';
 import { table } from '../table.js';
 import { clock, count, plural, span } from '../words.js';
 
@@ -45,7 +44,7 @@ export default {
 
 function status({ state, reason, blocked_by: blocker, left_out: leftOut }) {
     const text = blocker ?? reason ?? leftOut ?? '';
-    return [blocker ? mark('blocked', 'warn') : mark(state, KINDS[state]), ' ', withNames(text)];
+    return [blocker ? mark('blocked', 'warn') : mark(state, KINDS[state]), ' ', sentence(text)];
 }
 
 function current({ node, interrupted }) {
@@ -81,7 +80,7 @@ function about(told, visit) {
             const all = done.length + waiting.length + (node || interrupted ? 1 : 0);
             const isUnsure = told.state === 'stopped' && !interrupted;
             return facts([
-                ['State', status(told), remedy && h('small', null, remedy)],
+                ['State', status(told), remedy && h('small', null, sentence(remedy))],
                 ['Progress', `${count(done.length)} of ${plural(all, 'broker')}`, bar(done.length / all)],
                 node && ['Current broker', broker(node), h('small', null, `since ${clock(since)}`)],
                 interrupted && ['Interrupted', broker(interrupted), h('small', null, INTERRUPTED)],

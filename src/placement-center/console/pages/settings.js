@@ -8,7 +8,7 @@ import { broker } from '../links.js';
 import { facts, mark, notice, prose, section } from '../parts.js';
 import { table } from '../table.js';
 import { withTerms } from '../terms.js';
-import { count, plural, span } from '../words.js';
+import { count, plural, rounded, span } from '../words.js';
 import { previewChange, sameTopic } from './safeguards.js';
 
 const MINUTE_MS = 60_000;
@@ -176,11 +176,11 @@ function limiting(limits, visit) {
             number('node_out', 'Outgoing moves per broker', limits.node_out),
             number('rack_in', 'Incoming moves per rack', limits.rack_in),
             number('cluster', 'Moves per cluster', limits.cluster),
-            number('replace', 'Replace lost replicas after (minutes)', limits.replace_after_ms / MINUTE_MS, {
+            number('replace', 'Replace lost replicas after (minutes)', rounded(limits.replace_after_ms / MINUTE_MS), {
                 step: 'any',
                 min: 0,
             }),
-            number('patience', 'Move timeout (minutes)', limits.operator_timeout_ms / MINUTE_MS, {
+            number('patience', 'Move timeout (minutes)', rounded(limits.operator_timeout_ms / MINUTE_MS), {
                 step: 'any',
                 min: 0,
             }),

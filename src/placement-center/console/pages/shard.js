@@ -7,7 +7,7 @@ import { h } from '../dom.js';
 import { repeat } from '../form.js';
 import { broker } from '../links.js';
 import { aliasOf, withNames } from '../names.js';
-import { facts, fold, link, mark, notice } from '../parts.js';
+import { facts, fold, link, mark, notice, prose, sentence } from '../parts.js';
 import { PROBLEMS, isBeingCopied, isDown } from '../problems.js';
 import { table } from '../table.js';
 import { withTerms } from '../terms.js';
@@ -45,7 +45,7 @@ export function state({ problem, state: reported, detail: text, lineage, ...othe
     if (lineage && lineage.phase !== 'open') words.push(mark(lineage.phase, lineage.phase === 'sealing' ? 'busy' : ''));
     if (lineage?.obstacle) words.push(mark('not split', 'warn', lineage.obstacle));
     if (words.length === 0) return reported ? mark(reported, 'good') : '–';
-    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, withNames(text))];
+    return [h('span', { class: 'marks' }, words), text && h('small', { class: 'below' }, sentence(text))];
 }
 
 /** What the center has `told` of the shard that is chosen. */
@@ -57,7 +57,7 @@ export function explanation(told, visit) {
         tools: ({ shard: { lineage }, group }) =>
             lineage && reshardButtons(group, lineage.number, lineage.phase, visit),
         view: ({ shard, group, nodes, operator, waits_for: awaited, limit, scaling }) => {
-            const waits = awaited && withNames(awaited);
+            const waits = awaited && sentence(awaited);
             const { own = [], others = [] } = Object.groupBy(nodes, ({ role }) => (role ? 'own' : 'others'));
             const isAssigned = group.mode === 'assignment';
             return [
@@ -71,9 +71,9 @@ export function explanation(told, visit) {
                     ['Partition epoch', String(shard.shard_epoch)],
                     shard.restarts && ['Restarts', count(shard.restarts)],
                     operator && ['In progress', link(`Operator ${operator}`, to('moves')), h('small', null, waits)],
-                    limit && ['Limited by', withNames(limit)],
+                    limit && ['Limited by', sentence(limit)],
                 ]),
-                scaling && h('p', null, `Scaling: ${withNames(scaling)}`),
+                scaling && h('p', null, 'Scaling: ', sentence(scaling)),
                 reasons(own, shard, visit),
                 folded(others.map((row) => ({ ...row, reason: withTerms(row.reason) }))),
                 !isAssigned && lastResort(shard, own, group.policy, visit),
@@ -92,7 +92,7 @@ function reasons(nodes, shard, visit) {
         columns: [
             { name: 'Broker', cell: ({ node }) => broker(node) },
             { name: 'State', cell: (row) => h('span', { class: 'marks' }, marks(row)) },
-            { name: 'Reason', cell: ({ reason }) => withNames(reason) },
+            { name: 'Reason', cell: ({ reason }) => sentence(reason) },
             { name: 'Leaders', align: 'number', cell: ({ leaders }) => count(leaders) },
             { name: 'Replicas', align: 'number', cell: ({ replicas }) => count(replicas) },
             { name: '', align: 'tools', cell: (row) => tool(row, shard, visit) },
@@ -102,8 +102,9 @@ function reasons(nodes, shard, visit) {
 
 /** The brokers without a replica: one line for each kind of reason, which opens to the reasons. */
 function folded(nodes) {
+    const name = ({ node }) => aliasOf(node) ?? node;
     const line = ([reason, same]) =>
-        h('p', null, reason, h('small', { class: 'below' }, same.map(({ node }) => aliasOf(node) ?? node).join(', ')));
+        h('p', null, prose(reason), h('small', { class: 'below' }, same.map(name).join(', ')));
     return [...Map.groupBy(nodes, ({ reason }) => reason.split(/[:;,]/)[0])].map(([kind, all]) =>
         fold(`${plural(all.length, 'other broker')}: ${kind}`, [...Map.groupBy(all, (row) => row.reason)].map(line)),
     );

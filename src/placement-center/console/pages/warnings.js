@@ -124,7 +124,7 @@ export function warningsOf(consumers) {
 export function warningMarks(consumers) {
     return warningsOf(consumers).map(({ kind, words, remedy }) => [
         ' ',
-        mark(words.replace(/^(an?|the) /, ''), kind, remedy.replaceAll('`', '')),
+        mark(words.replace(/^(an?|the) /, ''), kind, remedy),
     ]);
 }
 

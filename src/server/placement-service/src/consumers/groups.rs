@@ -7,7 +7,7 @@ use crate::leader::Leader;
 use crate::names::{ClusterName, ConsumerGroupName, SessionName, find_group, missing, replaced};
 use crate::store::Store;
 use crate::{Page, Result};
-use frontend::audit::audit_change;
+use frontend::audit::{audit_change, wording};
 use frontend::error::ServiceError;
 use placement_model::entity::{BrokerId, ClusterId, GroupId, Millis, ShardId};
 use placement_model::unlogged::offsets::{Extents, LATEST, Lookups, Offsets, TimeQuery};
@@ -180,7 +180,7 @@ impl ConsumerGroups<'_> {
             .shard
             .map_or("all shards".to_owned(), |number| format!("shard {number}"));
         audit_change(
-            &format!("reset {shards} of {name} to {:?}", reset.to),
+            &format!("reset {shards} of {name} to {}", wording::value(&reset.to)),
             resetting,
         )
         .await
