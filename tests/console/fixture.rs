@@ -6,6 +6,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::cluster::Plan;
 use harness::{Brokers, Cluster, wait};
+use placement_client::Client;
+use placement_client::cluster::cluster;
 use serde_json::{Value, json};
 
 use super::peers;
@@ -56,13 +58,31 @@ impl Fixture {
         Ok(fixture)
     }
 
-    /// Commits an offset in the first partition of a topic, which creates the consumer group `billing`.
-    pub fn commit(&self, topic: &str, offset: u64) -> Result<()> {
-        let store = json!({ "offsets": [{ "group": topic, "shard": 0, "offset": offset }] });
-        self.post(
-            &format!("{FLEET}/consumers/billing/offsets"),
-            &store.to_string(),
-        )
+    /// Creates a consumer group in a topic, without members, and with an offset in the first partition.
+    pub fn commit(&self, name: &str, topic: &str, offset: u64) -> Result<()> {
+        tokio::runtime::Runtime::new()?.block_on(async {
+            let client = Client::new(self.center.urls())?;
+            let member = client
+                .consume(cluster("example", "test"), topic, name)
+                .await?;
+            member.leave().await
+        })?;
+        let path = format!("{FLEET}/groups/{topic}/consumers/{name}");
+        self.until(&path, |shown| {
+            shown["shards"][0]["end"].as_u64() >= Some(offset)
+        })?;
+        let reset = json!({ "to": { "offset": offset }, "shard": 0 });
+        self.post(&format!("{path}/reset"), &reset.to_string())
+    }
+
+    /// Gives `orders` some records, and sets a copy rate at which they take minutes.
+    pub fn stall_copies(&self) -> Result<()> {
+        for _ in 0..8 {
+            self.brokers.probe("orders")?;
+        }
+        let config = format!("{FLEET}/config");
+        self.patch(&config, r#"{"values":{"placement.copy_rate":"1"}}"#)?;
+        self.until(&config, |shown| shown["pending"] == json!([]))
     }
 
     /// Starts the center and the brokers, and adds sample data.

@@ -13,7 +13,7 @@ fn reset_goes_to_the_previewed_offsets() -> Result<()> {
     let fixture = Fixture::small(3, 1)?;
     let path = format!("{FLEET}/groups/orders/consumers/billing");
     fixture.brokers.probe("orders")?;
-    fixture.commit("orders", 0)?;
+    fixture.commit("billing", "orders", 0)?;
     fixture.until(&path, |shown| shown["shards"][0]["end"] == 1)?;
     let browser = Browser::open(&fixture.url()?)?;
     browser.go("consumers?consumer=billing")?;
@@ -98,7 +98,7 @@ fn consumer_group_is_deleted_in_all_topics_or_in_none() -> Result<()> {
     let list = format!("{FLEET}/consumers");
     for topic in ["audits", "refunds"] {
         fixture.brokers.create_group(topic, 1)?;
-        fixture.commit(topic, 0)?;
+        fixture.commit("billing", topic, 0)?;
     }
     let _member = fixture.brokers.consume("orders", "billing")?;
     fixture.until(&list, |list| !list["consumers"][2]["members"][0].is_null())?;
@@ -142,7 +142,7 @@ fn open_dialog_spares_a_topic_that_was_created_again() -> Result<()> {
 #[ignore = "needs Chromium: make console-test"]
 fn dialogs_name_what_depends_on_the_thing() -> Result<()> {
     let fixture = Fixture::small(3, 1)?;
-    fixture.commit("orders", 0)?;
+    fixture.commit("billing", "orders", 0)?;
     fixture.post("/v1/roles", r#"{"name":"app"}"#)?;
     fixture.post("/v1/users", r#"{"name":"ann"}"#)?;
     fixture.put("/v1/users/ann/roles/app", "")?;

@@ -19,15 +19,7 @@ fn populate(fixture: &Fixture) -> Result<String> {
     )?;
     fixture.brokers.create_group(LONG, 2)?;
     fixture.brokers.probe(LONG)?;
-    let offsets = json!({ "offsets": [{ "group": LONG, "shard": 0, "offset": 0 }] });
-    fixture.post(
-        &format!("{FLEET}/consumers/{LONG}/offsets"),
-        &offsets.to_string(),
-    )?;
-    fixture.post(
-        &format!("{FLEET}/groups/{LONG}/consumers/{LONG}/reset"),
-        r#"{"to":{"offset":0}}"#,
-    )?;
+    fixture.commit(LONG, LONG, 0)?;
     let claim = json!({ "owner": { "lease": lease }, "value": LONG });
     for kind in ["names", "locks", "elections"] {
         fixture.put(&format!("{FLEET}/{kind}/{LONG}"), &claim.to_string())?;

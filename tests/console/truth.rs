@@ -51,10 +51,7 @@ fn plan_counts_both_directions_and_the_moves_under_way() -> Result<()> {
     fixture.until(&format!("{FLEET}/nodes/4"), |node| {
         node["status"] == "serving"
     })?;
-    // At this rate, the first copies do not end.
-    fixture.brokers.probe("orders")?;
-    let slow = json!({ "values": { "placement.copy_rate": "1" } });
-    fixture.patch(&format!("{FLEET}/config"), &slow.to_string())?;
+    fixture.stall_copies()?;
     fixture.post(&format!("{FLEET}/plans"), "")?;
     let id = fixture.get(&format!("{FLEET}/plans"))?["plans"][0]["id"].clone();
     let browser = Browser::open(&fixture.url()?)?;
@@ -72,18 +69,40 @@ fn plan_counts_both_directions_and_the_moves_under_way() -> Result<()> {
     browser.screenshot("plan-running")
 }
 
+/// Splits the elastic topic `clicks`, whose sealed partition has a record that `billing` has not read.
+fn seal_an_unread_partition(fixture: &Fixture) -> Result<()> {
+    let topic = format!("{FLEET}/groups/clicks");
+    let elastic = json!({ "name": "clicks", "shards": 1, "elastic": true });
+    fixture.post(&format!("{FLEET}/groups"), &elastic.to_string())?;
+    fixture.until(&format!("{topic}?data=true"), |shown| {
+        shown["data"]["records"]["shards"] == 1
+    })?;
+    fixture.brokers.probe("clicks")?;
+    fixture.commit("billing", "clicks", 0)?;
+    fixture.post(
+        &format!("{topic}/reshard"),
+        r#"{"parents":[0],"children":2}"#,
+    )?;
+    fixture.until(&topic, |shown| shown["elastic"]["sealed"] == 1)?;
+    // The center notices a loss between two samples of the lag.
+    fixture.until(&format!("{topic}/consumers/billing"), |shown| {
+        shown["lag"] == 1 && !shown["lag_history"].is_null()
+    })
+}
+
 #[test]
 #[ignore = "needs Chromium: make console-test"]
 fn topic_with_several_warnings_is_listed_once() -> Result<()> {
-    let fixture = Fixture::small(3, 2)?;
-    let path = format!("{FLEET}/groups/orders/consumers/billing");
-    fixture.brokers.probe("orders")?;
-    // One partition is beyond its end, and the other has lag but no member.
-    fixture.commit("orders", 1000)?;
-    fixture.until(&path, |shown| !shown["warnings"][1].is_null())?;
+    let fixture = Fixture::small(3, 1)?;
+    seal_an_unread_partition(&fixture)?;
+    fixture.delete(&format!("{FLEET}/shards/clicks/0"))?;
+    fixture.until(&format!("{FLEET}/groups/clicks?data=true"), |shown| {
+        shown["data"]["records"]["shards"] == 2
+    })?;
+    fixture.brokers.probe("clicks")?;
     let browser = Browser::open(&fixture.url()?)?;
     browser.go("consumers?consumer=billing")?;
-    browser.sees(&["an offset beyond the end", "lag and no member"])?;
+    browser.sees(&["skipped records", "lag and no member"])?;
     browser.has("table[aria-label=Topics] tbody tr:only-child")
 }
 
@@ -91,24 +110,7 @@ fn topic_with_several_warnings_is_listed_once() -> Result<()> {
 #[ignore = "needs Chromium: make console-test"]
 fn deleted_partition_is_not_blamed_on_retention() -> Result<()> {
     let fixture = Fixture::small(3, 1)?;
-    let topic = format!("{FLEET}/groups/clicks");
-    let path = format!("{topic}/consumers/billing");
-    let elastic = json!({ "name": "clicks", "shards": 1, "elastic": true });
-    fixture.post(&format!("{FLEET}/groups"), &elastic.to_string())?;
-    fixture.until(&format!("{topic}?data=true"), |shown| {
-        shown["data"]["records"]["shards"] == 1
-    })?;
-    fixture.brokers.probe("clicks")?;
-    fixture.commit("clicks", 0)?;
-    fixture.post(
-        &format!("{topic}/reshard"),
-        r#"{"parents":[0],"children":2}"#,
-    )?;
-    fixture.until(&topic, |shown| shown["elastic"]["sealed"] == 1)?;
-    // The center notices a loss between two samples of the lag.
-    fixture.until(&path, |shown| {
-        shown["lag"] == 1 && !shown["lag_history"].is_null()
-    })?;
+    seal_an_unread_partition(&fixture)?;
     let browser = Browser::open(&fixture.url()?)?;
     browser.go("shards?shard=clicks%2F0")?;
     browser.click_near("Placement of clicks/0", "Delete")?;
@@ -154,10 +156,7 @@ fn broker_in_maintenance_or_removed_need_not_be_started() -> Result<()> {
 #[ignore = "needs Chromium: make console-test"]
 fn routine_drain_is_no_warning() -> Result<()> {
     let fixture = Fixture::small(4, 4)?;
-    // At this rate, the copies do not end.
-    fixture.brokers.probe("orders")?;
-    let slow = json!({ "values": { "placement.copy_rate": "1" } });
-    fixture.patch(&format!("{FLEET}/config"), &slow.to_string())?;
+    fixture.stall_copies()?;
     fixture.post(&format!("{FLEET}/nodes/4/drain"), "")?;
     fixture.until(&format!("{FLEET}/health"), |health| health["starting"] != 0)?;
     let browser = Browser::open(&fixture.url()?)?;

@@ -114,11 +114,7 @@ fn overview_forecasts_a_failure_and_consumer_groups_sort_by_lag() -> Result<()> 
     let fixture = Fixture::small(3, 2)?;
     fixture.brokers.probe("orders")?;
     for (name, offset) in [("archive", 1), ("billing", 0)] {
-        let store = json!({ "offsets": [{ "group": "orders", "shard": 0, "offset": offset }] });
-        fixture.post(
-            &format!("{FLEET}/consumers/{name}/offsets"),
-            &store.to_string(),
-        )?;
+        fixture.commit(name, "orders", offset)?;
     }
     let browser = Browser::open(&fixture.url()?)?;
     browser.sees(&["If one more broker fails, the others take over"])?;
