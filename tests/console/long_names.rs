@@ -75,7 +75,7 @@ fn every_page_fits_and_reads_well_with_long_names() -> Result<()> {
         ("consumers", "", LONG, ""),
         ("consumers", "consumer=LONG", "Offsets in", "Reset"),
         ("moves", "", "New plan", "What if …"),
-        ("restarts", "", "stopped", ""),
+        ("restarts", "", "Pending", ""),
         ("broadcasts", "", LONG, ""),
         ("settings", "", LONG, "Remove"),
         ("services", "service=LONG", "127.0.0.1:80", "Remove"),

@@ -3,6 +3,9 @@
 import { h } from './dom.js';
 import { button } from './parts.js';
 
+/** Only a cell with such a word may break within words, or a narrow table would break the short ones too. */
+const LONG_WORD = /\S{24}/;
+
 /**
  * A column is `{ name, cell, align }`; `cell` makes the content from a row. On a narrow screen each row becomes a card,
  * unless the table is `small` enough to stay one; readers of screens need the roles to know it for a row still.
@@ -19,8 +22,11 @@ export function table({ label, columns, rows, key, none, chosen, small, ...more 
         }
         return h('th', properties, name || h('span', { class: 'spoken' }, 'Actions'));
     };
-    const cell = ({ name, align, cell: made }, row) =>
-        h('td', { role: 'cell', class: align, 'data-label': name || null }, together(made(row)));
+    const cell = ({ name, align, cell: made }, row) => {
+        const element = h('td', { role: 'cell', class: align, 'data-label': name || null }, together(made(row)));
+        if (!align && LONG_WORD.test(element.textContent)) element.classList.add('long');
+        return element;
+    };
     const line = (row) => {
         const properties = { role: 'row', 'data-key': `row ${key(row)}`, class: chosen?.(row) && 'chosen' };
         const cells = columns.map((column) => cell(column, row));

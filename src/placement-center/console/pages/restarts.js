@@ -43,7 +43,8 @@ export default {
 };
 
 function status({ state, reason, blocked_by: blocker, left_out: leftOut }) {
-    const text = blocker ?? reason ?? leftOut ?? '';
+    // The center's own reasons are stored, and keep their first wording.
+    const text = blocker ?? reason?.replace(/^node (?=\d)/, 'broker ') ?? leftOut ?? '';
     return [blocker ? mark('blocked', 'warn') : mark(state, KINDS[state]), ' ', sentence(text)];
 }
 
