@@ -10,6 +10,11 @@ use super::fixture::{FLEET, Fixture};
 /// A name that no browser can break by itself.
 const LONG: &str = "payments_settlement_reconciliation_europe_west_production_0123456789";
 
+/// Script: returns the names of all pages in the menu.
+const MENU: &str = "
+    const links = [...document.querySelectorAll('#menu li a')];
+    return links.map((link) => link.hash.match(/[a-z]+/)).join();";
+
 /// Gives the name to one thing of each kind, and returns the id of a lease.
 fn populate(fixture: &Fixture) -> Result<String> {
     let lease = fixture.lease()?;
@@ -106,11 +111,13 @@ fn every_page_fits_and_reads_well_with_long_names() -> Result<()> {
             browser.click("Cancel")?;
             browser.closed()?;
         }
-        visited.push(page);
+        visited.push(page.to_owned());
     }
-    let menu = browser.read("return [...document.querySelectorAll('#menu li a')].map((a) => a.hash.match(/\\w+/)).join();")?;
-    for page in menu.split(',') {
-        ensure!(visited.contains(&page), "{page} has no screenshot");
+    for page in browser.read(MENU)?.split(',') {
+        ensure!(
+            visited.iter().any(|name| name == page),
+            "{page} has no screenshot"
+        );
     }
 
     browser.go("settings?cluster=example%3Atest")?;

@@ -114,7 +114,8 @@ fn deleted_partition_is_not_blamed_on_retention() -> Result<()> {
     let browser = Browser::open(&fixture.url()?)?;
     browser.go("shards?shard=clicks%2F0")?;
     browser.click_near("Placement of clicks/0", "Delete")?;
-    browser.sees(&["billing has not read 1 record"])?;
+    browser.has("dialog button.danger:enabled")?;
+    let dialog = browser.seen()?;
     browser.fill("repeated", "clicks/0")?;
     browser.click("Delete partition")?;
     browser.closed()?;
@@ -128,6 +129,7 @@ fn deleted_partition_is_not_blamed_on_retention() -> Result<()> {
         let text = browser.text("#page")?.to_lowercase();
         ensure!(!text.contains("retention"), "{text}");
     }
+    ensure!(dialog.contains("billing has not read 1 record"), "{dialog}");
     Ok(())
 }
 
