@@ -95,7 +95,8 @@ export function asNumber(value) {
 }
 
 async function ask(path, options) {
-    return parsed(await send(path, { ...options, signal: limited(options.signal, options.method) }), path, options.method);
+    const signal = limited(options.signal, options.method);
+    return parsed(await send(path, { ...options, signal }), path, options.method);
 }
 
 async function parsed(response, path, method) {

@@ -40,7 +40,8 @@ function header(heading, tools) {
 /** A section about the one thing that somebody has chosen. */
 export function panel(title, tools, ...content) {
     const heading = h('h2', { tabindex: -1 }, title);
-    return h('section', { class: 'panel', 'data-key': `panel ${heading.textContent}` }, header(heading, tools), content);
+    const properties = { class: 'panel', 'data-key': `panel ${heading.textContent}` };
+    return h('section', properties, header(heading, tools), content);
 }
 
 /** Something that people should read. */

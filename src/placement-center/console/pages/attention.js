@@ -54,9 +54,10 @@ export function attention(own, members, brokers) {
     const error = brokers?.error ?? /** @type {Error | null} */ (pulse.trouble);
     if (error) found.push({ kind: 'bad', text: `Health is unknown: ${error.message}` });
     found.sort((one, other) => KINDS.indexOf(one.kind) - KINDS.indexOf(other.kind));
-    const lines = found.map(({ kind, text, href, details = [] }) =>
-        notice(kind, details.length > 0 ? fold(prose(text), details) : h('p', null, prose(text)), href && link('View', href)),
-    );
+    const lines = found.map(({ kind, text, href, details = [] }) => {
+        const line = details.length > 0 ? fold(prose(text), details) : h('p', null, prose(text));
+        return notice(kind, line, href && link('View', href));
+    });
     const calm = brokers?.incomplete ? 'Nothing that you may read needs attention.' : 'Nothing needs attention.';
     const quiet = brokers && members.length > 0 ? notice('good', calm) : loading();
     return h('div', { class: 'attention', 'data-key': 'attention' }, lines.length > 0 ? lines : quiet);
@@ -101,7 +102,7 @@ function ofBrokers({ cluster, health, brokers }) {
         const [kind, state, remedy] = OUTAGES[cause];
         const names = down.map((node) => aliasOf(node, cluster) ?? node);
         const subject = down.length > 1 ? `brokers ${listed(names)} are` : `broker ${names[0]} is`;
-        const repairs = health.intents.filter((work) => followsFromOutage(work, health) && down.includes(work.node ?? 0));
+        const repairs = health.intents.filter((work) => followsFromOutage(work, down));
         const details = [h('p', null, remedy), ...repairs.map((intent) => intentNotice({ ...intent, cluster }))];
         return { kind, text: `${cluster}: ${subject} ${state}`, href: to('brokers', { cluster }), details };
     });
@@ -109,11 +110,11 @@ function ofBrokers({ cluster, health, brokers }) {
 
 /**
  * @param {Intent} intent
- * @param {Health} health
+ * @param {number[]} down
  * @returns {boolean}
  */
-function followsFromOutage({ kind, node }, health) {
-    return kind === 'repair' && health.nodes_not_serving.some((down) => down === node);
+function followsFromOutage({ kind, node }, down) {
+    return kind === 'repair' && down.some((broker) => broker === node);
 }
 
 /**
@@ -138,7 +139,7 @@ function ofShards({ code, kind, text }, { cluster, health }) {
  */
 function ofOthers({ cluster, health }) {
     const problems = health.problems.filter(({ code }) => !COVERED.includes(code));
-    const intents = health.intents.filter((intent) => !followsFromOutage(intent, health));
+    const intents = health.intents.filter((intent) => !followsFromOutage(intent, health.nodes_not_serving));
     const similar = Map.groupBy(intents, ({ kind, state }) => `${kind} ${state}`);
     return [
         ...problems.map(({ code, severity, message, remedy }) => ({

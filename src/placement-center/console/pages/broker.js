@@ -29,7 +29,7 @@ export function called(node) {
 /** What keeps a broker from taking its share. */
 export function marks(node) {
     return [
-        node.isLastKnown ? mark(`was ${node.status}`, '', 'Its last known state') : mark(node.status, KINDS[node.status]),
+        node.isLastKnown ? mark(`was ${node.status}`) : mark(node.status, KINDS[node.status]),
         node.fencing_frozen && mark('repair frozen', 'bad', 'placement.fence_percent delays its repair'),
         node.suspect && mark(`suspect: ${node.suspect.symptom}`, 'warn', node.suspect.reason),
         node.cordoned && mark('cordoned', 'warn', 'Gets no new replicas'),
@@ -76,7 +76,7 @@ export function about(node, visit) {
 }
 
 function outage({ status, hidden, last_contact_ms: silence, maintenance_until_ms: until }) {
-    if (status === 'removed') return notice('', 'It was removed by force. It is listed until its replicas are replaced.');
+    if (status === 'removed') return notice('', 'Removed by force, and listed until its replicas are replaced.');
     if (hidden || !['stopped', 'unresponsive', 'fenced'].includes(status)) return null;
     if (until) return notice('', `It is down for maintenance, and keeps its replicas until ${clock(until)}.`);
     const silent = silence === null ? 'It sends no heartbeats' : `It has sent no heartbeat for ${span(silence)}`;

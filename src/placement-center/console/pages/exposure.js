@@ -21,7 +21,8 @@ export function exposure({ cluster, health }) {
     const all = plural(shards, 'partition');
     const sentences = [
         effect && `If one more broker fails, ${effect}.`,
-        loss && `If ${loss.domain} ${loss.name} fails, at least ${count(loss.unwritable)} of ${all} stop taking writes.`,
+        loss &&
+            `If ${loss.domain} ${loss.name} fails, ${count(loss.unwritable)} or more of ${all} stop taking writes.`,
     ].filter(Boolean);
     return sentences.length > 0 && h('p', { class: 'summary' }, h('b', null, `${cluster}: `), sentences.join(' '));
 }

@@ -218,6 +218,7 @@ function tools(group, visit) {
         // Refused if somebody else has changed the policy meanwhile.
         run: (given, edited) => change('PATCH', base, update(given, edited)),
     };
+    const ruling = { ...editingRules(name, base, rules), check: revision.check };
     const removal = {
         title: `Delete ${name}?`,
         text: `The brokers delete all replicas of its ${plural(size, 'partition')}. Their data is lost.`,
@@ -230,7 +231,7 @@ function tools(group, visit) {
     };
     return [
         act('Edit', revision, `${name} was changed.`),
-        act('Rules', { ...editingRules(name, base, rules), check: revision.check }, `The rules of ${name} were changed.`),
+        act('Rules', ruling, `The rules of ${name} were changed.`),
         act('Delete', removal, `${name} was deleted.`, { kind: 'danger' }),
     ];
 }

@@ -139,7 +139,8 @@ function unlessMissing(error) {
 
 /** The error that shows what another writer has made of the value that is being edited. */
 function conflict(edited, current) {
-    const error = new Error(`The key was ${current ? 'changed' : 'deleted'} in the meantime. Your draft is kept above.`);
+    const fate = current ? 'changed' : 'deleted';
+    const error = new Error(`The key was ${fate} in the meantime. Your draft is kept above.`);
     if (!current) return error;
     const other = current.value ?? dump(raw(current.value_base64).slice(0, SHOWN));
     error.details = [

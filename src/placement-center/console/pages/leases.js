@@ -49,7 +49,8 @@ async function loadLease(id, visit) {
         visit.look('/v1/clusters'),
     ]);
     if (lease.error) return lease;
-    const lists = await Promise.all(clusters.map(({ cluster }) => visit.look(path`/v1/clusters/${cluster}/leases/${id}`)));
+    const ownedIn = ({ cluster }) => visit.look(path`/v1/clusters/${cluster}/leases/${id}`);
+    const lists = await Promise.all(clusters.map(ownedIn));
     const owned = lists.flatMap(({ entries = [] }, at) => entries.map((entry) => ({ ...entry, ...clusters[at] })));
     const isPartial = incomplete || error || lists.some((one) => one.error || one.count > one.entries.length);
     return { ...lease, owned, isPartial };
@@ -72,7 +73,7 @@ function ownedSection(owned, isPartial) {
             { name: 'Cluster', cell: ({ cluster }) => cluster },
         ],
     });
-    return section('Holds or waits for', null, entries, isPartial && notice('', 'It may own more than you can see here.'));
+    return section('Holds or waits for', null, entries, isPartial && notice('', 'It may own more than is shown.'));
 }
 
 function list(leases, visit) {

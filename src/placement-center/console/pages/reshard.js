@@ -10,7 +10,8 @@ import { dependents, sameTopic } from './safeguards.js';
 /**
  * @typedef {import('../visit.js').Visit} Visit
  * @typedef {{ number: number, first: string, last: string }} Range
- * @typedef {{ id: number, name: string, elastic: { open: Range[], sealed: number }, settings?: Record<string, string> }} Group
+ * @typedef {{ open: Range[], sealed: number }} Elastic
+ * @typedef {{ id: number, name: string, elastic: Elastic, settings?: Record<string, string> }} Group
  * @typedef {import('./consumer.js').Details} Details
  */
 

@@ -32,7 +32,8 @@ export async function previewChange(topic, update, isNew = false) {
 export function unchanged(url, shown, otherwise) {
     return async () => {
         const current = /** @type {Record<string, unknown>} */ (await get(url));
-        if (Object.keys(shown).every((field) => JSON.stringify(current[field]) === JSON.stringify(shown[field]))) return;
+        const isSame = (/** @type {string} */ field) => JSON.stringify(current[field]) === JSON.stringify(shown[field]);
+        if (Object.keys(shown).every(isSame)) return;
         throw new Error(`${otherwise} since this dialog was opened. Nothing was changed: close it and look again.`);
     };
 }

@@ -120,7 +120,8 @@ export default {
     every: 10_000,
 
     async load(visit) {
-        const [{ restricted }, { users, error }] = await Promise.all([visit.get('/v1/access'), visit.look('/v1/users')]);
+        const requests = [visit.get('/v1/access'), visit.look('/v1/users')];
+        const [{ restricted }, { users, error }] = await Promise.all(requests);
         if (error?.status === 403) return { error, own: await loadOwnAccess(visit) };
         if (error) throw error;
         const { roles } = await visit.get('/v1/roles');
