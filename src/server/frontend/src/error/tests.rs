@@ -39,7 +39,7 @@ fn table() -> Vec<Expected> {
         refused(Rejection::LeaseExists, FailedPrecondition, "etcdserver: lease already exists", 409, "lease_exists"),
         refused(Rejection::LeaseTtlTooLarge, OutOfRange, "etcdserver: too large lease TTL", 400, "ttl_too_large"),
         refused(Rejection::Fenced, FailedPrecondition, "etcdserver: the broker was fenced", 409, "fenced"),
-        refused(Rejection::Deposed, FailedPrecondition, "etcdserver: not applied: the broker does not lead the shard in that epoch", 409, "deposed"),
+        refused(Rejection::Deposed, FailedPrecondition, "etcdserver: not applied: the sender does not hold the shard in that epoch, as its leader or as a consumer", 409, "deposed"),
         refused(Rejection::ResponseTooLarge, ResourceExhausted, "etcdserver: the response to the write is too large: read the keys beforehand, with a limit or as a stream", 413, "answer_too_long"),
         refused(Rejection::TooManyKeys, InvalidArgument, "etcdserver: too many keys to delete at once: delete them in parts", 400, "too_many_operations"),
         refused(Rejection::InvalidLabelName, InvalidArgument, "etcdserver: the name of a label must be 1 to 64 ASCII letters, digits and _.-/", 400, "invalid_argument"),

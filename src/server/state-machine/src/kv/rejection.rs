@@ -44,8 +44,11 @@ pub enum Rejection {
     /// The registration under which the broker writes is no longer in service.
     #[error("the broker was fenced")]
     Fenced,
-    /// The broker does not lead the shard on which its write is conditional.
-    #[error("not applied: the broker does not lead the shard in that epoch")]
+    /// The broker does not lead the shard on which its write is conditional, or the consumer does not hold the shard
+    /// whose offset it commits.
+    #[error(
+        "not applied: the sender does not hold the shard in that epoch, as its leader or as a consumer"
+    )]
     Deposed,
     /// The response to a write would exceed the size limit.
     #[error(
