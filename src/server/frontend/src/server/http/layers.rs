@@ -193,11 +193,17 @@ pub async fn read_body(body: Body, limits: &Limits) -> Result<Bytes, ApiError> {
 
 /// No route has this path.
 pub async fn not_found(request: Request) -> ApiError {
+    let path = request.uri().path();
+    let hint = if path.starts_with("/v1/clusters/") {
+        "routes below /v1/clusters/{cluster}: /nodes (brokers) /groups (topics) /shards (partitions) /consumers /health /plans; GET /v1/openapi.json lists all"
+    } else {
+        "routes: /health /livez /readyz /version /metrics /v1/status /v1/config /v1/log-level /v1/kv /v1/kv/{key} /v1/watch /v1/leases /v1/members /v1/users /v1/roles /v1/clusters"
+    };
     ApiError::new(
         StatusCode::NOT_FOUND,
         "route_not_found",
-        format!("no route {}", request.uri().path()),
-        "routes: /health /livez /readyz /version /metrics /v1/status /v1/config /v1/log-level /v1/kv /v1/kv/{key} /v1/watch /v1/leases /v1/members /v1/users /v1/roles /v1/clusters",
+        format!("no route {path}"),
+        hint,
     )
 }
 
@@ -213,4 +219,20 @@ pub async fn method_not_allowed(request: Request) -> ApiError {
         ),
         "the Allow header lists the methods of this path",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::not_found;
+
+    #[tokio::test]
+    async fn unknown_route_of_a_cluster_names_the_routes_of_clusters() {
+        for (path, is_of_cluster) in [("/v1/clusters/main/topics", true), ("/v1/topics", false)] {
+            let request = http::Request::builder()
+                .uri(path)
+                .body(axum::body::Body::empty());
+            let error = not_found(request.expect("a valid path")).await;
+            assert_eq!(error.hint().contains("/groups (topics)"), is_of_cluster);
+        }
+    }
 }
