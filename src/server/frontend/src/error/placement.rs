@@ -66,9 +66,13 @@ pub(super) fn refused(refusal: &Rejection) -> ErrorInfo {
         }
         Rejection::Automatic => blocked("set the balance mode to manual first"),
         Rejection::NotEmpty { .. } => blocked("drain the broker first, or force it"),
-        Rejection::TooFewBrokers { .. }
-        | Rejection::TooFewDomains { .. }
-        | Rejection::CapsReached(_) => blocked("add brokers, or request fewer replicas or shards"),
+        Rejection::TooFewBrokers { .. } => {
+            blocked("start any brokers that are down, add brokers, or request fewer replicas")
+        }
+        Rejection::TooFewDomains { .. } => blocked(
+            "start any rack, zone or host that is down, add brokers in another one, or request fewer replicas or a spread that is not strict",
+        ),
+        Rejection::CapsReached(_) => blocked("add brokers, or request fewer replicas or shards"),
         Rejection::Broker { constraint, .. } => blocked(constraint_hint(*constraint)),
         Rejection::Limit(_) => blocked(HINT_LIMIT),
         Rejection::Ended => blocked(HINT_ENDED),
@@ -158,6 +162,17 @@ mod tests {
     use super::*;
     use placement_model::Missing;
     use placement_model::entity::{BrokerId, GroupId};
+
+    #[test]
+    fn strict_spread_first_suggests_starting_what_is_down() {
+        let refusal = Rejection::TooFewDomains {
+            wanted: 3,
+            possible: 2,
+            domains: 3,
+            domain: placement_model::entity::Domain::Rack,
+        };
+        assert!(refused(&refusal).hint.starts_with("start any rack"));
+    }
 
     #[test]
     fn rejections_map_to_grpc_codes() {
