@@ -34,6 +34,7 @@ pub async fn run(
             source,
         }
     };
+    check_name(path)?;
     if path.exists() {
         let exists = io::Error::new(
             io::ErrorKind::AlreadyExists,
@@ -80,6 +81,17 @@ pub async fn run(
     let synced = std::fs::File::open(parent).and_then(|parent| parent.sync_all());
     synced.map_err(failed("sync"))?;
     Ok(output.print(&View::new(&backup), View::table)?)
+}
+
+/// Refuses the name that other programs take for standard output.
+fn check_name(path: &Path) -> Result<(), Error> {
+    if path == Path::new("-") {
+        return Err(Error::Center(
+            "a backup cannot go to standard output, because it is verified first: name a file"
+                .to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 enum Failed {
@@ -129,5 +141,17 @@ async fn receive(
         let progress = progress.get_or_insert_with(|| Progress::new("saving", total));
         file.write_all(&chunk.blob).map_err(Failed::Write)?;
         progress.reached(received);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dash_is_no_file_name() {
+        let error = check_name(Path::new("-")).expect_err("it is refused");
+        assert_eq!(error.exit_code(), 2);
+        assert!(check_name(Path::new("./-")).is_ok());
     }
 }
