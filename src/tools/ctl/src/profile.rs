@@ -20,6 +20,19 @@ const VARIABLE: &str = "PLACEMENT_CTL_CONFIG";
 /// Bounds the read of the profile file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
+/// Bounds each line of an error, which quotes the file.
+const ERROR_LINE_CHARACTERS_MAX: usize = 300;
+
+fn with_short_lines(text: &str) -> String {
+    let lines = text.lines().map(
+        |line| match line.char_indices().nth(ERROR_LINE_CHARACTERS_MAX) {
+            Some((end, _)) => format!("{}...", &line[..end]),
+            None => line.to_owned(),
+        },
+    );
+    lines.collect::<Vec<_>>().join("\n")
+}
+
 /// The contents of the profile file.
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -108,7 +121,7 @@ impl Profiles {
 
     fn parse(text: &str, path: &Path) -> Result<Profiles, Error> {
         let mut profiles: Profiles = toml::from_str(text).map_err(|error| {
-            let reason = error.to_string();
+            let reason = with_short_lines(&error.to_string());
             Error::Center(format!(
                 "{}: {}{}",
                 path.display(),
@@ -201,6 +214,14 @@ mod tests {
             assert_eq!(profiles.profiles["a"].timeout, Some(2.0));
             assert_eq!(profiles.profiles["a"].key, Some(home.join("key")));
         }
+    }
+
+    #[test]
+    fn error_quotes_only_the_start_of_a_long_line() {
+        let text = format!("{} = 1", "x".repeat(400_000));
+        let error = Profiles::parse(&text, Path::new("c.toml")).expect_err("an unknown key");
+        let message = error.to_string();
+        assert!(message.contains("unknown field") && message.len() < 2_000);
     }
 
     #[test]
