@@ -174,20 +174,23 @@ fn check_size(length: usize, bytes_max: u64) -> io::Result<()> {
 /// A hint for a syntax error if the text has a Unicode lookalike of a space or quote outside comments, as text pasted
 /// from the web often does. Empty otherwise.
 pub fn lookalike_hint(text: &str) -> String {
+    let mut lines = (1..).zip(text.lines());
+    let hint =
+        lines.find_map(|(number, line)| Some(format!("; line {number} has {}", lookalike(line)?)));
+    hint.unwrap_or_default()
+}
+
+/// Names the first lookalike of a space or quote before the line's comment, with the remedy.
+pub fn lookalike(line: &str) -> Option<String> {
     const LOOKALIKES: [char; 8] = [
         '\u{a0}', '\u{200b}', '\u{202f}', '\u{3000}', '\u{2018}', '\u{2019}', '\u{201c}',
         '\u{201d}',
     ];
-    let found = (1..).zip(text.lines()).find_map(|(number, line)| {
-        let mut code = line.chars().take_while(|c| *c != '#');
-        Some((number, code.find(|c| LOOKALIKES.contains(c))?))
-    });
-    found.map_or_else(String::new, |(number, character)| {
-        let code = u32::from(character);
-        format!(
-            "; line {number} has U+{code:04X}, which is not a plain space or quote: type it again"
-        )
-    })
+    let mut code = line.chars().take_while(|c| *c != '#');
+    let found = u32::from(code.find(|c| LOOKALIKES.contains(c))?);
+    Some(format!(
+        "U+{found:04X}, which is not a plain space or quote: type it again"
+    ))
 }
 
 #[cfg(test)]

@@ -107,7 +107,7 @@ impl Shell<'_> {
         // Accept lines pasted with the binary name.
         let words = words.iter().skip(usize::from(words[0] == "placement-ctl"));
         let words: Vec<OsString> = words.map(OsString::from).collect();
-        let (parsed, name) = parse(&words)?;
+        let (parsed, name) = parse(&words).map_err(|error| with_lookalike(error, line))?;
         if name == "shell" {
             return Ok(Next::Read);
         }
@@ -145,8 +145,37 @@ impl Shell<'_> {
     }
 }
 
+/// Adds to a usage error that its line has a character that only looks like a space or a quote.
+fn with_lookalike(error: Error, line: &str) -> Error {
+    match host::encoding::lookalike(line) {
+        // A request for help is an error with the exit code 0.
+        Some(found) if error.exit_code() != 0 => Error::Center(format!(
+            "the line has {found}\n{}",
+            error.to_string().trim_end()
+        )),
+        _ => error,
+    }
+}
+
 /// The history file, in the XDG state directory.
 fn history_file() -> Option<PathBuf> {
     let directory = crate::profile::state_dir()?;
     Some(directory.join("history"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usage_error_names_a_no_break_space() {
+        for (line, is_named) in [("member\u{a0}list", true), ("memberlist", false)] {
+            let Err(error) = parse(&[OsString::from(line)]) else {
+                panic!("{line} is no command");
+            };
+            let error = with_lookalike(error, line);
+            assert_eq!(error.to_string().contains("U+00A0"), is_named);
+            assert_eq!(error.exit_code(), 2);
+        }
+    }
 }

@@ -122,8 +122,17 @@ impl Document {
 fn invalid(name: &str, text: &str, error: &yaml_serde::Error) -> Error {
     Error::Invalid {
         name: name.to_owned(),
-        reason: error.to_string() + &encoding::lookalike_hint(text),
+        reason: error.to_string() + &encoding::lookalike_hint(text) + &tab_hint(text),
     }
+}
+
+/// A hint for a syntax error if a line is indented with a tab. Empty otherwise.
+fn tab_hint(text: &str) -> String {
+    let mut lines = text.lines();
+    let found = lines.position(|line| line.trim_start_matches(' ').starts_with('\t'));
+    found.map_or_else(String::new, |index| {
+        format!("; line {} is indented with a tab: use spaces", index + 1)
+    })
 }
 
 fn build(
@@ -158,4 +167,17 @@ fn build(
 /// Fuzz entry point for the logging configuration.
 pub fn fuzz_document(text: &str) {
     drop(Document::parse("fuzzed.yaml", text));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Document;
+
+    #[test]
+    fn error_names_a_tab() {
+        let Err(error) = Document::parse("log4rs.yaml", "root:\n\tlevel: info\n") else {
+            panic!("YAML forbids tabs as indentation");
+        };
+        assert!(error.to_string().contains("line 2 is indented with a tab"));
+    }
 }
