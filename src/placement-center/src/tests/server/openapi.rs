@@ -69,6 +69,9 @@ async fn every_route_is_fully_described() {
         used.insert(operation["tags"][0].as_str());
         let text = operation["description"].as_str().expect("a text");
         assert!(text.ends_with('.'), "{method} {path}: {text}");
+        if ["get_key", "put_key", "run_txn", "watch_keys"].contains(&id) {
+            assert!(text.ends_with("permission on the keys."), "{id}: {text}");
+        }
         let responses = operation["responses"].as_object().expect("answers");
         assert!(
             responses.keys().any(|status| status.starts_with('2')),

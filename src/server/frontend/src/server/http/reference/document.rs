@@ -174,6 +174,17 @@ fn describe(operation: &Operation) -> Value {
     let rule = operation.rule();
     let requirement = match rule {
         Rule::Public => String::new(),
+        Rule::User if operation.section == "keys" => {
+            " Requires a role with permission on the keys.".to_owned()
+        }
+        Rule::User
+            if matches!(
+                about.id.as_str(),
+                "get_lease" | "renew_lease" | "revoke_lease"
+            ) =>
+        {
+            " Requires a role with permission on the lease's keys.".to_owned()
+        }
         Rule::User => " Requires any user.".to_owned(),
         Rule::Cluster(access) => {
             format!(" Requires `{}` access to the cluster.", access_name(access))
