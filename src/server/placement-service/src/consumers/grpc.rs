@@ -201,7 +201,7 @@ pub(crate) async fn consume_many(
         .all(|member| groups.insert(&member.group))
     {
         return Err(ServiceError::Invalid(
-            "a request can name each group only once",
+            "a request can name each topic only once",
         ));
     }
     let joins = request.requests.iter().any(|part| part.member == 0);
