@@ -70,6 +70,18 @@ async fn begin(node: &TestMember, line: &str, body: &str) -> TcpStream {
 }
 
 #[tokio::test]
+async fn denied_write_names_the_user_and_the_key() {
+    let node = restricted().await;
+    let response = ask(&node, "PUT /v1/kv/bob/color", &[ANN], "red").await;
+    assert_eq!(response.status, 403);
+    assert_eq!(
+        response.json()["message"],
+        r#"permission denied: user "ann" lacks a permission to put key "bob/color""#
+    );
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn denied_reads_are_not_audited() {
     record();
     let node = restricted().await;

@@ -58,6 +58,7 @@ pub fn is_denial(failure: &ServiceError) -> bool {
     matches!(
         failure,
         ServiceError::Denied(_)
+            | ServiceError::WriteDenied(_)
             | ServiceError::Auth(PermissionDenied | UserEmpty | AuthenticationFailed)
     )
 }

@@ -117,6 +117,8 @@ pub enum ServiceError {
     Auth(auth::Rejection),
     /// The user lacks access to a cluster or a broker, for this reason.
     Denied(String),
+    /// The user may not change a key. The etcd services omit the reason, because etcd's clients compare the whole text.
+    WriteDenied(String),
     /// An administrative request failed.
     Admin(AdminError),
     /// There is no downgrade to cancel.
@@ -232,7 +234,7 @@ impl ServiceError {
             ServiceError::StaleBackup => administration::stale_backup(),
             ServiceError::Behind { leader } => raft::behind(*leader),
             ServiceError::Auth(refusal) => access::access(*refusal),
-            ServiceError::Denied(reason) => ErrorInfo {
+            ServiceError::Denied(reason) | ServiceError::WriteDenied(reason) => ErrorInfo {
                 message: format!("permission denied: {reason}").into(),
                 ..access::access(auth::Rejection::PermissionDenied)
             },
@@ -281,7 +283,10 @@ impl ServiceError {
 
     /// Status of the etcd services: etcd's code and exact text.
     pub fn into_etcd_status(self) -> tonic::Status {
-        let row = self.info();
+        let row = match &self {
+            ServiceError::WriteDenied(_) => access::access(auth::Rejection::PermissionDenied),
+            other => other.info(),
+        };
         tonic::Status::with_metadata(
             row.code,
             format!("{ETCD_PREFIX}{}", row.message),

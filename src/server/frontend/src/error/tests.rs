@@ -218,7 +218,7 @@ fn kind(failure: &ServiceError) -> &'static str {
         ServiceError::TimedOut(_) => "timed out",
         ServiceError::Stopping(_) => "stopping",
         ServiceError::SweepPending => "sweep pending",
-        ServiceError::Denied(_) => "denied",
+        ServiceError::Denied(_) | ServiceError::WriteDenied(_) => "denied",
         ServiceError::Store => "store",
         ServiceError::NoSigningKey => "no signing key",
         ServiceError::Internal(_) => "internal",
@@ -227,6 +227,17 @@ fn kind(failure: &ServiceError) -> &'static str {
 
 /// Number of cases in [`kind`]. A new one also needs a row in the table above.
 const KINDS: usize = 94;
+
+#[test]
+fn denied_write_keeps_the_text_of_etcd() {
+    let failure = ServiceError::WriteDenied("why".to_owned());
+    let (etcd, native) = (
+        failure.clone().into_etcd_status(),
+        failure.into_native_status(),
+    );
+    assert_eq!(etcd.message(), "etcdserver: permission denied");
+    assert_eq!(native.message(), "permission denied: why");
+}
 
 #[test]
 fn every_error_matches_the_table() {

@@ -7,6 +7,10 @@ use crate::raft::{Caller, Raft};
 use bytes::Bytes;
 use protocol::etcdserverpb::request_op::Request;
 use protocol::etcdserverpb::{DeleteRangeRequest, RequestOp};
+use state_machine::auth::Rejection;
+
+/// Bounds the changes that a denial names, because gRPC sends its message in a header.
+const DENIAL_CHARACTERS_MAX: usize = 200;
 
 pub(super) enum KeyChange {
     Put(Bytes),
@@ -84,7 +88,8 @@ impl Entry {
         }))
     }
 
-    /// Writes the line, if one is due. `has_held` says from the response whether the write's condition has held.
+    /// Writes the line, if one is due, and names the user and the keys in a denial.
+    /// `has_held` says from the response whether the write's condition has held.
     pub(super) fn end<T>(
         self,
         result: Result<T, ServiceError>,
@@ -109,6 +114,19 @@ impl Entry {
             }
             (None, _) => {}
         }
-        result
+        result.map_err(|failure| with_user_and_keys(failure, &branches))
     }
+}
+
+/// Adds to a denial which user has tried which changes.
+fn with_user_and_keys(failure: ServiceError, branches: &[Vec<KeyChange>; 2]) -> ServiceError {
+    let is_denied = failure == ServiceError::Auth(Rejection::PermissionDenied);
+    let Some(user) = is_denied.then(Caller::user).flatten() else {
+        return failure;
+    };
+    let mut changes = describe(branches.iter().flatten());
+    if let Some((end, _)) = changes.char_indices().nth(DENIAL_CHARACTERS_MAX) {
+        changes.replace_range(end.., "...");
+    }
+    ServiceError::WriteDenied(format!("user {user:?} lacks a permission to {changes}"))
 }
