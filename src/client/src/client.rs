@@ -404,6 +404,13 @@ impl Client {
                 code: Code::FailedPrecondition,
                 ..
             })) => None,
+            Err(Failed::Fatal(Error::Refused {
+                code: code @ Code::InvalidArgument,
+                message,
+            })) => {
+                let message = login.explain(message);
+                return Err(Error::Refused { code, message });
+            }
             Err(Failed::Fatal(error)) => return Err(error),
             Err(Failed::LogInAgain(status)) => return Err(refused(&status)),
         };

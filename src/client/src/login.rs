@@ -78,6 +78,15 @@ impl Login {
         }
     }
 
+    /// Adds to the message of a refused login what looks wrong in the password file.
+    pub(crate) fn explain(&self, message: String) -> String {
+        let mistake = host::encoding::password_mistake(&self.request().password);
+        match mistake.filter(|_| self.password_file.is_some()) {
+            Some(mistake) => format!("{message}; {mistake}"),
+            None => message,
+        }
+    }
+
     pub(crate) fn remember(&self, accepted: AuthenticateRequest) {
         *self.password.lock() = accepted.password;
     }
@@ -128,6 +137,21 @@ impl fmt::Debug for Login {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refusal_names_a_mistake_in_the_password_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (text, end) in [
+            ("", "is empty"),
+            ("secret \n", "of the password"),
+            ("secret\n", "refused"),
+        ] {
+            std::fs::write(&file, text).unwrap();
+            let login = Login::new("ann".to_owned(), String::new()).renewed_from(file.path());
+            let message = login.explain("refused".to_owned());
+            assert!(message.ends_with(end), "{message}");
+        }
+    }
 
     #[test]
     fn placeholder_token_names_the_user() {

@@ -120,6 +120,19 @@ pub fn first_line(path: &Path, bytes_max: u64) -> io::Result<String> {
     Ok(line.unwrap_or_default())
 }
 
+/// Says what is probably a mistake in a password that was read from a file.
+pub fn password_mistake(password: &str) -> Option<&'static str> {
+    if password.is_empty() {
+        Some("the first line of the password file is empty")
+    } else if password.trim() != password {
+        Some(
+            "the line in the password file begins or ends with a space, which counts as part of the password",
+        )
+    } else {
+        None
+    }
+}
+
 /// The next line of standard input, without its end; `None` after the last. What follows it stays as it is, and may be
 /// data.
 ///

@@ -14,6 +14,7 @@ use placement_client::connection::Login;
 
 use super::Error;
 use crate::flags::GLOBAL;
+use crate::output::notify;
 
 /// Bounds the read of a password.
 const PASSWORD_BYTES_MAX: u64 = 4096;
@@ -88,6 +89,11 @@ impl LoginArguments {
             (Some(password), None) => password.clone(),
             (_, file) => password(file, &format!("Password of {}: ", user.name))?,
         };
+        if self.password_file.is_some()
+            && let Some(mistake) = encoding::password_mistake(&password)
+        {
+            notify(&format!("warning: {mistake}"));
+        }
         let login = Login::new(user.name.clone(), password);
         Ok(Some(match self.password_file.as_deref() {
             Some(file) if file != Path::new("-") && !file.starts_with("/dev") => {
