@@ -1,6 +1,10 @@
 //! The questions before placement commands that destroy data.
 
+use std::fmt::Display;
+
+use conventions::labels::SERVES_WITHOUT_CENTER;
 use placement_model::counted;
+use placement_model::entity::Labels;
 use placement_model::unlogged::requests::Update;
 use rest_types::brokers::BrokerView;
 use rest_types::claims::ClaimView;
@@ -90,14 +94,10 @@ pub fn question(
             command: BrokerCommand::Remove { node, force },
         }) => {
             let api = cluster(None)?;
-            let BrokerView { replicas, .. } =
-                api.get(&format!("/nodes/{}", names::resolve_id(&api, node)?))?;
-            Ok((*force || replicas == 0).then(|| {
-                format!(
-                    "Remove broker {node} for good, with {}?",
-                    counted(replicas, "replica")
-                )
-            }))
+            let BrokerView {
+                replicas, labels, ..
+            } = api.get(&format!("/nodes/{}", names::resolve_id(&api, node)?))?;
+            Ok((*force || replicas == 0).then(|| of_removal(node, replicas, &labels)))
         }
         PlacementCommand::Coordination(CoordinationCommand::Name(claim)) => of_claim("name", claim),
         PlacementCommand::Coordination(CoordinationCommand::Lock(claim)) => of_claim("lock", claim),
@@ -106,6 +106,17 @@ pub fn question(
         }
         _ => Ok(None),
     }
+}
+
+/// Asks about the removal of a broker. Only another replica can stop one that serves without the center.
+fn of_removal(node: impl Display, replicas: u32, labels: &Labels) -> String {
+    let warning = if replicas > 0 && labels.others.contains_key(SERVES_WITHOUT_CENTER) {
+        "If it is only cut off, it goes on serving its shards of one replica: stop its process first. "
+    } else {
+        ""
+    };
+    let replicas = counted(replicas, "replica");
+    format!("{warning}Remove broker {node} for good, with {replicas}?")
 }
 
 /// Asks about the harms that the center foresees.
@@ -119,4 +130,22 @@ fn of_update(api: &ClusterApi<'_>, name: &str, update: &Update) -> Result<Option
         Err(error) => return Err(error),
     };
     Ok((!harms.is_empty()).then(|| format!("Update group {name}, although {}?", harms.join("; "))))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removal_warns_of_a_broker_that_serves_without_the_center() {
+        let mut labels = Labels::default();
+        assert_eq!(
+            of_removal(3, 1, &labels),
+            "Remove broker 3 for good, with 1 replica?"
+        );
+        labels
+            .others
+            .insert(SERVES_WITHOUT_CENTER.to_owned(), "true".to_owned());
+        assert!(of_removal(3, 1, &labels).contains("stop its process first"));
+    }
 }
