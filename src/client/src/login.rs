@@ -140,14 +140,16 @@ mod tests {
 
     #[test]
     fn refusal_names_a_mistake_in_the_password_file() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        for (text, end) in [
+        for (password, end) in [
             ("", "is empty"),
-            ("secret \n", "of the password"),
-            ("secret\n", "refused"),
+            ("secret ", "of the password"),
+            ("secret", "refused"),
         ] {
-            std::fs::write(&file, text).unwrap();
-            let login = Login::new("ann".to_owned(), String::new()).renewed_from(file.path());
+            // The file cannot be read, so the login keeps the password that it has.
+            let login = Login {
+                password_file: Some(PathBuf::new()),
+                ..Login::new("ann".to_owned(), password.to_owned())
+            };
             let message = login.explain("refused".to_owned());
             assert!(message.ends_with(end), "{message}");
         }
