@@ -58,6 +58,10 @@ fn offsets_are_imported_whole_or_not_at_all() -> Result<()> {
     let fixture = Fixture::start()?;
     let path = format!("{FLEET}/groups/orders/consumers/billing");
     let browser = Browser::open(&fixture.url()?)?;
+    fixture.until(
+        &format!("{FLEET}/shards?group=orders&offsets=true"),
+        |listed| listed["shards"][0]["end_offset"] == 0,
+    )?;
     browser.go("consumers")?;
     browser.click("Import offsets")?;
     browser.fill("name", "billing")?;
@@ -69,6 +73,10 @@ fn offsets_are_imported_whole_or_not_at_all() -> Result<()> {
         "offsets",
         "Topic,Partition,Offset\norders,0,4\n\n\"orders\", 1, 2\n",
     )?;
+    browser.click("Store offsets")?;
+    browser.sees(&["beyond the end", "orders/0 (which ends at 0)"])?;
+    ensure!(fixture.get(&path)?["shards"].is_null());
+    browser.fill("understood", "")?;
     browser.click("Store offsets")?;
     browser.closed()?;
     let shards = &fixture.get(&path)?["shards"];

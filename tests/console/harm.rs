@@ -249,3 +249,22 @@ fn new_key_is_stored_as_typed() -> Result<()> {
         browser.sees(&["as typed"])
     })
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn import_that_skips_records_needs_a_confirmation() -> Result<()> {
+    let fixture = Fixture::small(3, 1)?;
+    let path = format!("{FLEET}/groups/orders/consumers/billing");
+    fixture.brokers.probe("orders")?;
+    fixture.commit("billing", "orders", 0)?;
+    fixture.until(&path, |shown| shown["shards"][0]["end"] == 1)?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("consumers")?;
+    browser.click("Import offsets")?;
+    browser.fill("name", "billing")?;
+    browser.fill("offsets", "orders,0,1")?;
+    browser.click("Store offsets")?;
+    browser.sees(&["Unread records are skipped in orders/0 (from 0 to 1)"])?;
+    ensure!(fixture.get(&path)?["shards"][0]["offset"] == 0);
+    Ok(())
+}
