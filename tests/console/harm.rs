@@ -268,3 +268,21 @@ fn import_that_skips_records_needs_a_confirmation() -> Result<()> {
     ensure!(fixture.get(&path)?["shards"][0]["offset"] == 0);
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn revocation_names_keys_that_the_lease_has_gained() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        let lease = fixture.lease()?;
+        browser.go(&format!("leases?lease={lease}"))?;
+        browser.click("Revoke")?;
+        browser.sees(&["It has no keys"])?;
+        fixture.put(&format!("/v1/kv/session?lease={lease}"), "ann")?;
+        browser.click("Revoke lease")?;
+        browser.sees(&["gained 1 key, which will be deleted: session"])?;
+        ensure!(fixture.get("/v1/kv/session")?["value"] == "ann");
+        browser.fill("understood", "")?;
+        browser.click("Revoke lease")?;
+        fixture.until("/v1/leases", |leases| leases["count"] == 0)
+    })
+}

@@ -92,6 +92,21 @@ function list(leases, visit) {
     });
 }
 
+/** What a revocation would also end, because the lease has gained it since `shown`. */
+function gains(shown, current) {
+    if (current.error) throw current.error;
+    const added = (list, identify) => {
+        const known = new Set(shown[list].map(identify));
+        return current[list].filter((item) => !known.has(identify(item)));
+    };
+    const keys = added('keys', name).map(legible);
+    const entries = added('owned', (entry) => `${entry.cluster} ${entryName(entry)}`).map(entryName);
+    return [
+        keys.length > 0 && `it has since gained ${plural(keys.length, 'key')}, which will be deleted: ${listed(keys)}`,
+        entries.length > 0 && `it now also holds or waits for ${listed(entries)}`,
+    ].filter(Boolean);
+}
+
 function about(told, visit) {
     const { lease } = visit.values;
     const ending = ({ keys, owned }) => ({
@@ -103,6 +118,7 @@ function about(told, visit) {
         ],
         confirm: 'Revoke lease',
         danger: true,
+        review: async () => ({ harms: gains({ keys, owned }, await loadLease(lease, visit)) }),
         run: () => change('DELETE', path`/v1/leases/${lease}`),
         goOn: () => visit.set({ lease: undefined }),
     });
