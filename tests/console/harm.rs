@@ -286,3 +286,19 @@ fn revocation_names_keys_that_the_lease_has_gained() -> Result<()> {
         fixture.until("/v1/leases", |leases| leases["count"] == 0)
     })
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn new_counter_leaves_an_existing_one_alone() -> Result<()> {
+    let fixture = Fixture::small(3, 1)?;
+    let counter = format!("{FLEET}/counters/ids");
+    fixture.post(&counter, r#"{"add":5}"#)?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("counters")?;
+    browser.click("New counter")?;
+    browser.fill("counter", "ids")?;
+    browser.click("Add")?;
+    browser.sees(&["ids exists, with the value 5"])?;
+    ensure!(fixture.get(&counter)?["value"] == 5);
+    Ok(())
+}

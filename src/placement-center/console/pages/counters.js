@@ -1,6 +1,6 @@
 // Counters that processes share, and barriers at which they have met.
 
-import { path, post } from '../api.js';
+import { get, path, post, query } from '../api.js';
 import { acting } from '../dialog.js';
 import { h } from '../dom.js';
 import { beginning, filter, number } from '../form.js';
@@ -65,9 +65,17 @@ function counting(visit, name) {
         text: 'Processes see the new value at once.',
         fields: name ? [add] : [{ name: 'counter', label: 'Name', required: true }, add],
         confirm: 'Add',
+        review: name ? null : ({ counter }) => refuseExisting(counter, visit),
         run: ({ counter = name, add: more }) =>
             post(`${visit.cluster}${path`/counters/${counter}`}`, { add: Number(more) }),
     };
+}
+
+async function refuseExisting(name, visit) {
+    // A name sorts before all others that begin with it.
+    const { counters } = await get(`${visit.cluster}/counters${query({ prefix: name, limit: 1 })}`);
+    if (counters[0]?.name !== name) return {};
+    throw new Error(`${name} exists, with the value ${count(counters[0].value)}. Use Add in its row instead.`);
 }
 
 function barrierTable(barriers) {
