@@ -219,3 +219,18 @@ fn existing_key_and_deleted_user_are_named_as_such() -> Result<()> {
         Ok(())
     })
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn blocked_maintenance_is_not_announced_as_begun() -> Result<()> {
+    let mut fixture = Fixture::small(3, 1)?;
+    fixture.brokers.kill(3)?;
+    fixture.until(&format!("{FLEET}/nodes/3"), |node| {
+        node["status"] == "fenced"
+    })?;
+    let browser = Browser::open(&fixture.url()?)?;
+    browser.go("brokers?node=1")?;
+    browser.confirm("", "Maintenance", "Start")?;
+    browser.sees(&["until its preparation is done"])?;
+    browser.sees(&["for maintenance: blocked"])
+}

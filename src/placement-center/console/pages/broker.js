@@ -103,6 +103,7 @@ function actions(node, visit) {
         return act(label, question, `${name} ${told}.`);
     };
     const emptied = 'Its leaderships and replicas move to other brokers, within the move limits.';
+    const requested = `Maintenance was requested. Do not stop ${name} until its preparation is done.`;
     return [
         node.cordoned
             ? tell('uncordon', 'Uncordon', 'It can receive new replicas again.', 'is uncordoned')
@@ -112,7 +113,7 @@ function actions(node, visit) {
             : tell('drain', 'Drain', emptied, 'is draining'),
         node.maintenance_until_ms
             ? act('End maintenance', endMaintenance(name, base), `${name} is out of maintenance.`)
-            : act('Maintenance', maintenance(name, base), `${name} is under maintenance.`),
+            : act('Maintenance', maintenance(name, base), requested),
         act('Weight', weight(node, base), `The weight of ${name} was changed. A plan rebalances the partitions.`),
         act('Remove', removal(node, base), `${name} was removed.`, { kind: 'danger' }),
     ];
@@ -121,7 +122,10 @@ function actions(node, visit) {
 function maintenance(name, base) {
     return {
         title: `Maintenance of ${name}`,
-        text: 'Its leaderships move away; its replicas stay in place.',
+        text: [
+            'Its leaderships move away; its replicas stay in place.',
+            'Its panel then shows whether the preparation is done, or is blocked because a partition needs it.',
+        ],
         fields: [number('minutes', 'Minutes', 30, { max: 44_640 })],
         confirm: 'Start',
         run: ({ minutes }) => post(`${base}/maintenance`, { minutes: Number(minutes) }),
