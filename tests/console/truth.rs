@@ -234,3 +234,15 @@ fn blocked_maintenance_is_not_announced_as_begun() -> Result<()> {
     browser.sees(&["until its preparation is done"])?;
     browser.sees(&["for maintenance: blocked"])
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn keys_that_differ_in_spaces_look_different() -> Result<()> {
+    with_one_member(|browser, fixture| {
+        for key in ["a%20b", "a%20%20b", "a%20b%20", "%20c%2F1", "%20c%2F2"] {
+            fixture.put(&format!("/v1/kv/{key}"), "value")?;
+        }
+        browser.go("keys")?;
+        browser.sees(&[r"a\u{20}\u{20}b", r"a b\u{20}", r"\u{20}c/"])
+    })
+}

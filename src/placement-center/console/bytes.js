@@ -34,8 +34,9 @@ export function escaped(named) {
 
 /** A key for people: what cannot be seen is written as an escape. */
 export function legible({ key, key_base64: base64 }) {
-    const hidden = (letter) => (letter === ' ' ? letter : `\\u{${hex(letter.codePointAt(0), 1)}}`);
-    if (key !== undefined) return key.replace(/[\p{C}\p{Z}]/gu, hidden);
+    const hidden = (letter) => `\\u{${hex(letter.codePointAt(0), 1)}}`;
+    // A browser shows a space only if it stands alone between other characters.
+    if (key !== undefined) return key.replace(/(?! )[\p{C}\p{Z}]|(?<![^ ]) | (?![^ ])/gu, hidden);
     const seen = (byte) => (byte > 0x20 && byte < 0x7f ? String.fromCharCode(byte) : `\\x${hex(byte)}`);
     return Array.from(raw(base64), seen).join('');
 }

@@ -58,7 +58,10 @@ function list({ rows, refused }, prefix, visit) {
     const none = unlabeled || (prefix ? 'No keys match this prefix.' : 'There are no keys.');
     const marks = (item) => [item.lease && 'leased', deadlineOf(item), ...labelsOf(item)].filter(Boolean);
     const open = ({ folder, item }) => {
-        if (folder) return h('a', { href: visit.at({ prefix: folder, after: undefined }), class: 'key' }, folder);
+        if (folder) {
+            const href = visit.at({ prefix: folder, after: undefined });
+            return h('a', { href, class: 'key' }, legible({ key: folder }));
+        }
         return h('a', { href: visit.at({ key: name(item), revision: undefined }), class: 'key' }, legible(item));
     };
     const inside = ({ item, size, more }) => {
@@ -86,7 +89,8 @@ function crumbs(prefix, visit) {
     const go = (label, value) => link(label, visit.at({ prefix: value, after: undefined }));
     const step = (part, index) => {
         const isLast = index === parts.length - 1;
-        return [' › ', isLast ? part : go(part, parts.slice(0, index + 1).join(''))];
+        const label = legible({ key: part });
+        return [' › ', isLast ? label : go(label, parts.slice(0, index + 1).join(''))];
     };
     const properties = { class: 'crumbs key', 'data-key': 'crumbs', 'aria-label': 'Folders' };
     return h('nav', properties, go('all keys', undefined), parts.map(step));
