@@ -246,3 +246,15 @@ fn keys_that_differ_in_spaces_look_different() -> Result<()> {
         browser.sees(&[r"a\u{20}\u{20}b", r"a b\u{20}", r"\u{20}c/"])
     })
 }
+
+#[test]
+#[ignore = "needs Chromium: make console-test"]
+fn audit_search_names_its_limit() -> Result<()> {
+    with_one_member(|browser, _| {
+        let entry = json!({ "who": "ann", "address": "", "what": "put key", "member": 1 });
+        let audit = json!({ "entries": vec![entry; 1_000], "missing": [] });
+        browser.intercept("GET /v1/audit", "200", &audit)?;
+        browser.go("audit?text=orders")?;
+        browser.sees(&["No matching entries among the last 1,000"])
+    })
+}

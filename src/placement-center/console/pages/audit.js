@@ -40,6 +40,7 @@ export default {
         );
         const { rows, next } = part(visit, found);
         const hint = { placeholder: 'user, address or change' };
+        const searched = entries.length >= KNOWN ? ` among the last ${count(KNOWN)}` : '';
         return [
             filter(field('Search', text, (value) => visit.filter({ text: value }), hint)),
             missing.map(({ member, reason }) => notice('warn', `Entries of member ${member} are missing: ${reason}`)),
@@ -47,7 +48,7 @@ export default {
                 label: 'Changes, newest first',
                 rows,
                 key: (entry) => `${entry.time} ${entry.member} ${entry.what}`,
-                none: text ? 'No matching entries.' : 'No changes yet.',
+                none: text ? `No matching entries${searched}.` : 'No changes yet.',
                 columns: [
                     { name: 'Time', cell: (entry) => h('time', null, entry.time ? clock(Date.parse(entry.time)) : '') },
                     { name: 'User', cell: ({ who }) => h('b', null, who) },
