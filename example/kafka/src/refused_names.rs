@@ -72,22 +72,34 @@ impl RefusedNames {
         Ok(names)
     }
 
-    /// After a failure, the name stays refused, which is safe.
-    pub async fn remove(&self, name: &str) {
-        if let Err(error) = self.reset(name).await {
-            log::warn!("cannot forget an earlier failure to create the topic {name}: {error}");
-        }
+    /// Forgets the `names` after one read of the registry. After a failure, a name stays refused, which is safe.
+    pub async fn remove(&self, names: BTreeSet<String>) {
+        let (name, prefix) = match names.first() {
+            None => return,
+            Some(name) if names.len() == 1 => (format!("{PREFIX}{name}"), false),
+            Some(_) => (PREFIX.to_owned(), true),
+        };
+        let mut counters = match self.counters(name, prefix).await {
+            Ok(counters) => counters,
+            Err(error) => {
+                for name in &names {
+                    warn_still_refused(name, &error);
+                }
+                return;
+            }
+        };
+        counters.retain(|counter| names.contains(topic_of(counter)));
+        let handle = |counter: Counter| self.reset(counter);
+        side_by_side(counters, |counter| counter.name.clone(), handle).await;
     }
 
     /// The center drops a counter that is 0.
-    async fn reset(&self, name: &str) -> Result<(), Error> {
-        for counter in self.counters(format!("{PREFIX}{name}"), false).await? {
-            let back = counter.value.saturating_neg();
-            self.registry
-                .add_if(&counter.name, back, counter.value)
-                .await?;
+    async fn reset(&self, counter: Counter) {
+        let back = counter.value.saturating_neg();
+        let resetting = self.registry.add_if(&counter.name, back, counter.value);
+        if let Err(error) = resetting.await {
+            warn_still_refused(topic_of(&counter), &error);
         }
-        Ok(())
     }
 
     async fn counters(&self, name: String, prefix: bool) -> Result<Vec<Counter>, Error> {
@@ -104,4 +116,12 @@ impl RefusedNames {
         });
         Ok(counters.collect())
     }
+}
+
+fn topic_of(counter: &Counter) -> &str {
+    counter.name.strip_prefix(PREFIX).unwrap_or_default()
+}
+
+fn warn_still_refused(name: &str, error: &Error) {
+    log::warn!("cannot forget an earlier failure to create the topic {name}: {error}");
 }

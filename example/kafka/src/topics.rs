@@ -1,6 +1,6 @@
 //! Creating, growing and deleting topics, as groups of the center.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
@@ -113,9 +113,12 @@ pub async fn create(server: &Server, request: CreateTopicsRequest) -> CreateTopi
         |(topic, count)| create_topic(server, topic, count, validate_only),
     )
     .await;
-    let mut refused = Vec::new();
+    let (mut created, mut refused) = (BTreeSet::new(), Vec::new());
     for result in &results {
         let name = result.name.as_str();
+        if result.error_code == 0 && !validate_only {
+            created.insert(name.to_owned());
+        }
         if result.error_code != 0
             && !validate_only
             && check_name(name).is_ok()
@@ -129,6 +132,7 @@ pub async fn create(server: &Server, request: CreateTopicsRequest) -> CreateTopi
         }
     }
     server.refused_names.add(refused).await;
+    server.refused_names.remove(created).await;
     CreateTopicsResponse::default().with_topics(results)
 }
 
@@ -151,9 +155,6 @@ async fn create_topic(
         Ok((_, policy)) => check_running_brokers(server, policy),
         Err(refusal) => Err(refusal),
     });
-    if code == 0 && !validate_only {
-        server.refused_names.remove(topic.name.as_str()).await;
-    }
     CreatableTopicResult::default()
         .with_name(topic.name)
         .with_error_code(code)
@@ -328,8 +329,16 @@ async fn grow_group(server: &Server, name: &str, shards: u32) -> Result<(), Refu
 
 pub async fn delete(server: &Server, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let handle = |name: TopicName| delete_topic(server, name);
-    let results = side_by_side(request.topic_names, TopicName::clone, handle);
-    DeleteTopicsResponse::default().with_responses(results.await)
+    let results = side_by_side(request.topic_names, TopicName::clone, handle).await;
+    let mut deleted = BTreeSet::new();
+    for result in &results {
+        if let (0, Some(name)) = (result.error_code, &result.name) {
+            deleted.insert(name.as_str().to_owned());
+        }
+    }
+    // A creation that has timed out may have succeeded.
+    server.refused_names.remove(deleted).await;
+    DeleteTopicsResponse::default().with_responses(results)
 }
 
 async fn delete_topic(server: &Server, name: TopicName) -> DeletableTopicResult {
@@ -343,8 +352,6 @@ async fn delete_group(server: &Server, name: &str) -> Result<(), Refusal> {
     check_name(name)?;
     let id = existing(server, name)?.id;
     server.center.delete_group(&server.cluster, name).await?;
-    // A creation that has timed out may have succeeded.
-    server.refused_names.remove(name).await;
     await_view(server, |layout| !layout.groups.contains_key(&id)).await;
     Ok(())
 }
