@@ -57,9 +57,11 @@ class Watch(Changes):
     def _take(self, timeout: float | None) -> Event | None:
         check_process(self._process, "this watch")
         with self._changed:
-            if not self._wait(lambda: self._events, timeout):
+            if not self._events and not self._wait(lambda: self._events, timeout):
                 return None
-            self._changed.notify_all()
+            # Taking this event makes the room for which `_handle` may be waiting.
+            if len(self._events) == BUFFERED_MAX:
+                self._changed.notify_all()
             return self._events.popleft()
 
     def _handle(self, message: pb.WatchResponse) -> None:
@@ -74,8 +76,10 @@ class Watch(Changes):
         skipped = self._seen if revision == self._repeated else 0
         for seen, it in enumerate(events[skipped:], skipped + 1):
             position = Revision(revision) if seen == len(events) else partly_seen(revision, seen)
-            value = it.item.value if it.kind == it.PUT else None
-            self._events.append(Event(it.item.key, value, position, dict(it.item.labels), it.by_deadline))
+            item = it.item
+            value = item.value if it.kind == pb.KeyEvent.PUT else None
+            labels = dict(item.labels) if item.labels else {}
+            self._events.append(Event(item.key, value, position, labels, it.by_deadline))
 
     def __iter__(self) -> Self:
         return self
