@@ -64,17 +64,19 @@ class Group:
 
 
 def group_of(message: pb.Group) -> Group:
+    # Each access to these fields builds an object, and iterating is slow even if they are empty.
+    policy, settings, ranges = message.policy, message.settings, message.ranges
     return Group(
         message.name,
         message.id,
         message.shards,
-        "replicated" if message.policy.min_isr else "assignment",
-        message.policy.replicas,
-        message.policy.min_isr,
-        message.policy.priority,
-        dict(message.settings),
+        "replicated" if policy.min_isr else "assignment",
+        policy.replicas,
+        policy.min_isr,
+        policy.priority,
+        dict(settings) if settings else {},
         message.settings_version,
-        tuple(keys.number for keys in message.ranges),
+        tuple(keys.number for keys in ranges) if ranges else (),
     )
 
 
