@@ -229,7 +229,7 @@ fn unwrapped(header: &[&str], mut rows: Vec<Vec<String>>) -> String {
         widths.resize(widths.len().max(row.len()), 1);
         for (cell, width) in row.iter_mut().zip(&mut widths) {
             *cell = printable(cell);
-            *width = measure_text_width(cell).max(*width);
+            *width = text_width(cell).max(*width);
         }
     }
     let lines = rows.into_iter().map(|row| {
@@ -248,7 +248,7 @@ fn align<'a>(cells: impl Iterator<Item = (&'a str, usize)>, line: &mut String) {
     line.clear();
     for (cell, width) in cells {
         line.push_str(cell);
-        let padding = width.saturating_sub(measure_text_width(cell)) + usize::from(GAP);
+        let padding = width.saturating_sub(text_width(cell)) + usize::from(GAP);
         line.extend(std::iter::repeat_n(' ', padding));
     }
     line.truncate(line.trim_end().len());
@@ -322,7 +322,18 @@ pub fn needs_escape(character: char) -> bool {
 
 /// Whether the text is printable ASCII, which is the usual case and quick to check.
 fn is_plain(text: &str) -> bool {
-    text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+    // Without an early exit, the compiler checks many bytes at once.
+    let check = |is_plain: bool, byte: u8| is_plain & matches!(byte, b' '..=b'~');
+    text.bytes().fold(true, check)
+}
+
+/// The columns that the text takes on a terminal.
+fn text_width(text: &str) -> usize {
+    if is_plain(text) {
+        text.len()
+    } else {
+        measure_text_width(text)
+    }
 }
 
 /// Text on one line that is safe for a terminal. Idempotent: backslashes are left alone.

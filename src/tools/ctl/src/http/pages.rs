@@ -3,8 +3,8 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use serde::Deserializer;
 use serde::de::{self, DeserializeOwned, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value};
 use ureq::http::Method;
 
@@ -13,7 +13,7 @@ use super::response::{Response, decode};
 use crate::Error;
 use crate::flags::Format;
 use crate::output::Output;
-use crate::output::listing::{Elements, Rows};
+use crate::output::listing::{Element, Elements, Rows};
 use crate::tables::{Column, titles};
 
 /// A list, and the table that shows it.
@@ -53,7 +53,12 @@ impl Client {
     ) -> Result<Value, Error> {
         if output.format() == Some(Format::Json) {
             let mut elements = Elements::default();
-            let add = |entries: Vec<Response<T>>| Ok(elements.extend(&entries)?);
+            let add = |entries: Vec<Printed<T>>| {
+                for entry in &entries {
+                    elements.push(&entry.0);
+                }
+                Ok(())
+            };
             let fields = self.each_page(list.path, list.field, list.limit, add)?;
             elements.print(&fields, list.field)?;
             return Ok(fields);
@@ -120,6 +125,18 @@ impl Client {
     }
 }
 
+/// An entry that was checked to be a `T`, as `-o json` prints it. A page of these takes far fewer allocations than one
+/// of [`Value`]s.
+struct Printed<T>(Element, PhantomData<T>);
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Printed<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let entry = Response::<T>::deserialize(deserializer)?;
+        let element = Element::new(&entry).map_err(de::Error::custom)?;
+        Ok(Printed(element, PhantomData))
+    }
+}
+
 struct Page<T> {
     entries: Vec<T>,
     /// The path of the next page.
@@ -182,7 +199,7 @@ impl<'de, T: DeserializeOwned> Visitor<'de> for PageVisitor<'_, T> {
 mod tests {
     use super::*;
 
-    #[derive(Debug, PartialEq, serde::Deserialize)]
+    #[derive(Debug, PartialEq, Deserialize)]
     struct Entry {
         id: u32,
     }

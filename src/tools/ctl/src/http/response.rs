@@ -17,6 +17,10 @@ pub struct Response<T = IgnoredAny> {
 
 /// The error names the field that is wrong.
 pub fn decode<T: DeserializeOwned>(json: &Value) -> Result<T, String> {
+    // Tracking the path is slow, so it is done only after a failure.
+    if let Ok(typed) = T::deserialize(json) {
+        return Ok(typed);
+    }
     serde_path_to_error::deserialize(json).map_err(|error| error.to_string())
 }
 

@@ -13,7 +13,7 @@ use super::arguments::List;
 use super::attributes::Columns;
 use crate::Error;
 use crate::flags::{Format, bytes};
-use crate::output::listing::{Elements, Rows};
+use crate::output::listing::{Element, Elements, Rows};
 use crate::output::{ItemView, Output, escaped, shortened};
 use crate::session::{Effect, Session};
 
@@ -64,8 +64,12 @@ pub async fn run(session: Session, output: &Output, list: &List) -> Result<(), E
     let limit = output.limit(list.limit);
     let found = if output.format() == Some(Format::Json) {
         let mut elements = Elements::default();
-        let view = |item: &Item| ItemView::new(item, !list.keys_only);
-        let mut add = |items: &[Item]| elements.extend(&Vec::from_iter(items.iter().map(view)));
+        let mut add = |items: &[Item]| -> io::Result<()> {
+            for item in items {
+                elements.push(&Element::new(&ItemView::new(item, !list.keys_only))?);
+            }
+            Ok(())
+        };
         let found = read(&session, list, limit, &mut add).await?;
         let listed = Listed {
             revision: found.revision,

@@ -3,11 +3,10 @@
 
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
 
-use console::measure_text_width;
 use serde::Serialize;
 
 use super::spool::Spool;
-use super::{Output, align, has_headers, is_plain, printable, printable_json, table};
+use super::{Output, align, has_headers, is_plain, printable, printable_json, table, text_width};
 
 /// The size of one write to a pipe.
 const WRITE_BYTES: usize = 64 << 10;
@@ -51,7 +50,7 @@ impl Rows {
             if !is_plain(&cell) {
                 cell = printable(&cell);
             }
-            column.width = column.width.max(measure_text_width(&cell));
+            column.width = column.width.max(text_width(&cell));
             column.is_shown |= is_set(&cell);
             self.line.push_str(&cell);
             self.line.push('\t');
@@ -90,7 +89,7 @@ impl Rows {
     fn write(mut self, out: &mut dyn Write) -> io::Result<()> {
         if has_headers() {
             for column in &mut self.columns {
-                column.width = column.width.max(measure_text_width(column.title));
+                column.width = column.width.max(text_width(column.title));
             }
             let shown = self.columns.iter().filter(|column| column.is_shown);
             align(
@@ -124,6 +123,18 @@ pub fn is_set(cell: &str) -> bool {
     !matches!(cell, "" | "-" | "no")
 }
 
+/// The text of one of the [`Elements`].
+pub struct Element(String);
+
+impl Element {
+    pub fn new(value: &impl Serialize) -> io::Result<Element> {
+        // Inside two arrays, the element has the indentation that it needs.
+        let nested = serde_json::to_string_pretty(&[[value]]).map_err(io::Error::other)?;
+        let inner = &nested["[\n  [".len()..nested.len() - "\n  ]\n]".len()];
+        Ok(Element(printable_json(inner)))
+    }
+}
+
 /// The elements of an array that is a field of a JSON object.
 #[derive(Default)]
 pub struct Elements {
@@ -131,18 +142,11 @@ pub struct Elements {
 }
 
 impl Elements {
-    pub fn extend<T: Serialize>(&mut self, elements: &[T]) -> io::Result<()> {
-        if elements.is_empty() {
-            return Ok(());
-        }
-        // Inside two arrays, the elements have the indentation that they need.
-        let nested = serde_json::to_string_pretty(&[elements]).map_err(io::Error::other)?;
+    pub fn push(&mut self, element: &Element) {
         if !self.spool.is_empty() {
             self.spool.push(",");
         }
-        let inner = &nested["[\n  [".len()..nested.len() - "\n  ]\n]".len()];
-        self.spool.push(&printable_json(inner));
-        Ok(())
+        self.spool.push(&element.0);
     }
 
     /// Prints `object`, with the elements in its empty array `field`.
@@ -215,9 +219,8 @@ mod tests {
             let element = |number: u32| json!({ "isr": [1, number], "text": "\n\u{202e}" });
             let list = Vec::from_iter((0..count).map(element));
             let mut elements = Elements::default();
-            for page in list.chunks(3) {
-                elements.extend(page).unwrap();
-                elements.extend::<Value>(&[]).unwrap();
+            for value in &list {
+                elements.push(&Element::new(value).unwrap());
             }
             let mut text = Vec::new();
             elements.write(&pretty(&[]), "list", &mut text).unwrap();
