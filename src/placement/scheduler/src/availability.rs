@@ -96,15 +96,22 @@ impl DownBrokers {
         self.live_isr(shard) < usize::from(policy.replicas)
     }
 
-    /// Adds a shard to `counts`.
-    pub fn count(&self, counts: &mut ShardCounts, id: ShardId, shard: &Shard, policy: &Policy) {
+    /// Adds a shard to `counts`, `times` times.
+    pub fn count(
+        &self,
+        counts: &mut ShardCounts,
+        id: ShardId,
+        shard: &Shard,
+        policy: &Policy,
+        times: u64,
+    ) {
         *match self.availability(id, shard, policy) {
             Availability::Writable => &mut counts.writable,
             Availability::Unavailable => &mut counts.unavailable,
             Availability::UnderMinIsr => &mut counts.under_min_isr,
             Availability::Stalled => &mut counts.stalled,
-        } += 1;
-        counts.under_replicated += u64::from(self.is_under_replicated(shard, policy));
+        } += times;
+        counts.under_replicated += times * u64::from(self.is_under_replicated(shard, policy));
     }
 
     fn live_isr(&self, shard: &Shard) -> usize {

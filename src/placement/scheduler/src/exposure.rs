@@ -27,7 +27,7 @@ pub struct Exposure {
 }
 
 impl Exposure {
-    /// Counts one more shard. A replica that is failing can be in sync, but is no successor.
+    /// Counts a shard `times` times. A replica that is failing can be in sync, but is no successor.
     pub fn add(
         &mut self,
         state: &State,
@@ -35,6 +35,7 @@ impl Exposure {
         readiness: &Readiness,
         id: ShardId,
         shard: &Shard,
+        times: u64,
     ) {
         let Some((group, leader)) = state.group(id.group).zip(shard.leader) else {
             return;
@@ -53,7 +54,7 @@ impl Exposure {
             complete.any(|node| node != leader.node && !readiness.is_failing(id, node))
         };
         if !has_successor && is_up(&leader.node) {
-            self.losses.entry(leader.node).or_default().leaderless += 1;
+            self.losses.entry(leader.node).or_default().leaderless += times;
         }
         let takes_writes = matches!(
             down.availability(id, shard, &group.policy),
@@ -66,10 +67,10 @@ impl Exposure {
         };
         if takes_writes && !has_spare {
             for node in shard.isr().filter(is_up) {
-                self.losses.entry(node).or_default().unwritable += 1;
+                self.losses.entry(node).or_default().unwritable += times;
             }
         } else if takes_writes && !has_successor {
-            self.losses.entry(leader.node).or_default().unwritable += 1;
+            self.losses.entry(leader.node).or_default().unwritable += times;
         }
     }
 

@@ -1,7 +1,8 @@
 //! Forecasts what the loss of a rack, zone or host would do to the shards that outlast the loss of any one broker.
 
+use super::alike::Alike;
 use placement_model::State;
-use placement_model::entity::{BrokerKey, Domain, Shard, ShardId};
+use placement_model::entity::{BrokerKey, Domain};
 use rest_types::health::DomainLoss;
 use scheduler::{Availability, DownBrokers};
 use std::collections::BTreeMap;
@@ -20,15 +21,9 @@ pub(crate) fn noun(domain: Domain) -> &'static str {
 }
 
 impl DomainForecast {
-    /// Counts a shard against each domain of this `kind` that holds too many of its in-sync replicas.
-    pub(crate) fn add(
-        &mut self,
-        state: &State,
-        down: &DownBrokers,
-        kind: Domain,
-        id: ShardId,
-        shard: &Shard,
-    ) {
+    /// Counts shards against each domain of this `kind` that holds too many of their in-sync replicas.
+    pub(crate) fn add(&mut self, state: &State, down: &DownBrokers, kind: Domain, alike: &Alike) {
+        let (id, shard) = (alike.id, &alike.shard);
         let Some(group) = state.group(id.group) else {
             return;
         };
@@ -48,7 +43,7 @@ impl DomainForecast {
         labels.sort_unstable();
         for together in labels.chunk_by(PartialEq::eq) {
             if count - together.len() < min_isr {
-                *self.0.entry((kind, together[0].to_owned())).or_default() += 1;
+                *self.0.entry((kind, together[0].to_owned())).or_default() += alike.count;
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The health of a cluster, and the status of its long-running work.
 
+mod alike;
 mod blocker;
 mod caveats;
 mod domains;

@@ -1,5 +1,6 @@
 //! Cluster health: which shards accept writes, which brokers are down, what is under way, and the remedies.
 
+use super::alike::Kinds;
 use super::outages::Outages;
 use super::{caveats, domains, intents, load, problems, remedies, reported};
 use crate::Result;
@@ -12,13 +13,13 @@ use frontend::error::ServiceError;
 use frontend::raft::last_known;
 use futures::future::BoxFuture;
 use placement_model::entity::{BrokerId, BrokerKey, ClusterId, GroupId, Shard, ShardId};
-use placement_model::unlogged::health::{ShardCounts, ShardState};
+use placement_model::unlogged::health::{Readiness, ShardCounts, ShardState};
 use placement_model::unlogged::intents::{Intent, IntentState};
 use planner::FailoverSimulator;
 use rest_types::health::{Report, WorstLoss};
 use scheduler::{Exposure, Loss};
 use state_machine::placement::Scan;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Brokers that the forecast compares as the next owner of an assignment shard.
 const SUCCESSORS_MAX: usize = 8;
@@ -123,10 +124,10 @@ impl<'a> Health<'a> {
         let readiness = self.leader.readiness(cluster, true).await?;
         let contacts = self.leader.contacts(cluster).await?;
         let mut scan = Scan::new(cluster, None, None);
-        let (mut counts, mut crowded) = (ShardCounts::default(), 0);
+        let (mut counts, mut crowded) = (ShardCounts::default(), 0_u64);
         let mut exposure = Exposure::default();
         let mut domains = domains::DomainForecast::default();
-        let mut broken_spreads = BTreeMap::new();
+        let mut broken_spreads = BTreeMap::<GroupId, u64>::new();
         let placement = self.store.local();
         let (mut forecast, down, outages) = placement.read(|state| {
             let outages = Outages::of(state.brokers(cluster), &unresponsive, &contacts);
@@ -138,21 +139,28 @@ impl<'a> Health<'a> {
                 outages,
             )
         });
+        let with_reports = shards_with_reports(&readiness);
         let mut read = |state: &placement_model::State| {
-            let mut checker = ProblemChecker::new(state, &down, &readiness);
-            scan.step(state, SCAN_BATCH, |id, shard| {
+            let mut kinds = Kinds::new(&with_reports);
+            let has_more = scan.step(state, SCAN_BATCH, |id, shard| {
                 forecast.count(state, id, shard);
-                exposure.add(state, &down, &readiness, id, shard);
-                crowded += u64::from(checker.has(id, shard, ShardProblem::Crowded));
+                kinds.add(id, shard);
+                true
+            });
+            let mut checker = ProblemChecker::new(state, &down, &readiness);
+            for alike in kinds.all() {
+                let (id, shard, count) = (alike.id, &alike.shard, alike.count);
+                exposure.add(state, &down, &readiness, id, shard, count);
+                crowded += count * u64::from(checker.has(id, shard, ShardProblem::Crowded));
                 if let Some(group) = state.group(id.group) {
-                    domains.add(state, &down, checker.domain(group), id, shard);
-                    down.count(&mut counts, id, shard, &group.policy);
+                    domains.add(state, &down, checker.domain(group), alike);
+                    down.count(&mut counts, id, shard, &group.policy, count);
                     if checker.spread(group).is_broken(shard) {
-                        *broken_spreads.entry(id.group).or_default() += 1;
+                        *broken_spreads.entry(id.group).or_default() += count;
                     }
                 }
-                true
-            })
+            }
+            has_more
         };
         while placement.read(&mut read) {
             // Lets other tasks run, and ends the scan if the client has disconnected.
@@ -223,6 +231,14 @@ impl<'a> Health<'a> {
         placement.read(|state| remedies::of_report(state, cluster, &mut report));
         Ok(report)
     }
+}
+
+/// The shards whose health depends on what brokers report about them, and not only on their replicas.
+fn shards_with_reports(readiness: &Readiness) -> BTreeSet<ShardId> {
+    let replicas = readiness.unready.iter().map(|report| report.shard);
+    replicas
+        .chain(controller::health::unready_shards(readiness))
+        .collect()
 }
 
 /// The last known state is no evidence of health or progress.

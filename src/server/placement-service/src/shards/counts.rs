@@ -14,7 +14,7 @@ pub(crate) fn count_shards(
     while published.read(|state| {
         scan.step(state, usize::MAX, |id, shard| {
             if let Some(group) = state.group(id.group) {
-                down.count(&mut counts, id, shard, &group.policy);
+                down.count(&mut counts, id, shard, &group.policy, 1);
             }
             false
         })

@@ -77,7 +77,7 @@ impl World {
         let mut exposure = Exposure::default();
         let mut writable = Vec::new();
         for (cursor, shard) in state.walk(CLUSTER, None) {
-            exposure.add(state, &down, &Default::default(), cursor.shard, shard);
+            exposure.add(state, &down, &Default::default(), cursor.shard, shard, 1);
             writable.extend(self.takes_writes(cursor.shard).then_some(cursor.shard));
         }
         self.happen(Event::Dies(victim))?;
