@@ -114,6 +114,20 @@ impl DownBrokers {
         counts.under_replicated += times * u64::from(self.is_under_replicated(shard, policy));
     }
 
+    /// Whether the state's indexes prove that every shard of the cluster is writable and fully replicated. If they do
+    /// not, only a scan shows whether it is.
+    pub fn proves_all_healthy(&self, state: &State, cluster: ClusterId) -> bool {
+        let is_unused = |&node: &BrokerId| {
+            let counts = state.broker_counts(BrokerKey { cluster, node });
+            counts.replicas == 0 && counts.leaders == 0
+        };
+        // The index of unhealthy shards leaves out consumer groups.
+        cluster != ClusterId::CONSUMERS
+            && state.unhealthy_shards().next().is_none()
+            && self.unready.is_empty()
+            && self.nodes.union(&self.unreachable).all(is_unused)
+    }
+
     fn live_isr(&self, shard: &Shard) -> usize {
         shard.isr().filter(|node| !self.contains(*node)).count()
     }

@@ -134,6 +134,9 @@ fn availability(
         let down = placement.read(|state| unresponsive.down(state));
         let readiness = controller.core.readiness(cluster.id).unwrap_or_default();
         let down = down.with(controller::health::unready_shards(&readiness));
+        if placement.read(|state| down.proves_all_healthy(state, cluster.id)) {
+            continue;
+        }
         let counts = count_shards(placement, Scan::new(cluster.id, None, None), &down);
         unavailable += counts.unavailable;
         under_min_isr += counts.under_min_isr;
