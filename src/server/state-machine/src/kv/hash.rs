@@ -30,6 +30,9 @@ const CANCEL_CHECK_ROWS: u32 = 1024;
 /// The changes for which the versions are scanned once. Their parts take 48 MiB.
 const WINDOW_CHANGES: usize = 1 << 21;
 
+/// The average changes in a slice of the [`Directory`], unless revisions are larger.
+const SLICE_CHANGES: usize = if cfg!(test) { 2 } else { 8 };
+
 const ALL_KEYS: Span<'static> = Span::Range {
     start: &[],
     end: None,
@@ -78,6 +81,7 @@ fn hash_in_windows<R: Read>(
     let mut hash = crc32c(BUCKET);
     let mut window = Window {
         changes: Vec::new(),
+        directory: Directory::of(&[]),
         compacted: snapshot.compacted,
         encoded: Vec::new(),
         keep_going,
@@ -139,9 +143,55 @@ impl Part {
     }
 }
 
+/// Finds a change by its position. Versions arrive in key order, so a binary search of all changes would miss the
+/// processor's caches at most of its steps. This divides the changes into slices that span equally many revisions.
+struct Directory {
+    first_revision: i64,
+    slice_revisions: u64,
+    /// The index at which each slice starts, followed by the number of changes.
+    starts: Vec<usize>,
+}
+
+impl Directory {
+    fn of(changes: &[(Position, Part)]) -> Directory {
+        let [first_revision, last_revision] = [changes.first(), changes.last()]
+            .map(|change| change.map_or(0, |(position, _)| position.main));
+        let slices_max = (changes.len() / SLICE_CHANGES + 1) as u64;
+        let slice_revisions = last_revision.abs_diff(first_revision) / slices_max + 1;
+        let mut starts = Vec::new();
+        for (index, (position, _)) in changes.iter().enumerate() {
+            let slice = position.main.abs_diff(first_revision) / slice_revisions;
+            starts.resize(slice as usize + 1, index);
+        }
+        starts.push(changes.len());
+        Directory {
+            first_revision,
+            slice_revisions,
+            starts,
+        }
+    }
+
+    /// The index of `position` in the `changes` that the directory was made of.
+    fn find(&self, changes: &[(Position, Part)], position: Position) -> Option<usize> {
+        let revisions = u64::try_from(position.main - self.first_revision).ok()?;
+        let slice = usize::try_from(revisions / self.slice_revisions).ok()?;
+        let [start, end] = *self.starts.get(slice..)?.first_chunk::<2>()?;
+        let near = &changes[start..end];
+        // A slice that is one whole revision needs no search.
+        if let Ok(sub) = usize::try_from(position.sub)
+            && near.get(sub).is_some_and(|(known, _)| *known == position)
+        {
+            return Some(start + sub);
+        }
+        let found = near.binary_search_by_key(&position, |(known, _)| *known);
+        found.ok().map(|index| start + index)
+    }
+}
+
 /// Consecutive changes, in revision order.
 struct Window<'a> {
     changes: Vec<(Position, Part)>,
+    directory: Directory,
     compacted: i64,
     encoded: Vec<u8>,
     keep_going: &'a dyn Fn() -> bool,
@@ -172,6 +222,7 @@ impl Window<'_> {
             }
             rows.advance()?;
         }
+        self.directory = Directory::of(&self.changes);
         Ok(())
     }
 
@@ -225,8 +276,7 @@ impl Window<'_> {
     /// Reduces a version to its part, if a change in this window wants it.
     fn offer<R: Read>(&mut self, reader: &R, key: &[u8], record: &Record<'_>) -> Result<()> {
         let position = record.position();
-        let found = (self.changes).binary_search_by_key(&position, |(known, _)| *known);
-        if let Ok(index) = found
+        if let Some(index) = self.directory.find(&self.changes, position)
             && matches!(self.changes[index].1, Part::Wanted { key_crc } if key_crc == crc32c(key))
         {
             let kv = record.to_key_value(Bytes::copy_from_slice(key), record.read_value(reader)?);
