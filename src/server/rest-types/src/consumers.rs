@@ -173,7 +173,7 @@ pub struct ExactReset {
 #[serde(deny_unknown_fields)]
 pub struct NewOffset {
     pub shard: u32,
-    /// Of the next record to read; null for the first one that retention has left.
+    /// The offset of the next record to read; null for the first one that retention has left.
     pub offset: Option<u64>,
 }
 

@@ -144,7 +144,7 @@ impl Part {
 }
 
 /// Finds a change by its position. Versions arrive in key order, so a binary search of all changes would miss the
-/// processor's caches at most of its steps. This divides the changes into slices that span equally many revisions.
+/// CPU's caches at most of its steps. This divides the changes into slices that span equally many revisions.
 struct Directory {
     first_revision: i64,
     slice_revisions: u64,

@@ -21,7 +21,7 @@ pub struct Rows {
 
 struct Column {
     title: &'static str,
-    /// Of the widest cell.
+    /// The width of the widest cell.
     width: usize,
     is_shown: bool,
 }
