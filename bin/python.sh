@@ -43,7 +43,9 @@ mkdir -p "$(dirname "$directory")"
     generate_stubs
 ) 9>"$directory.lock" >&2
 
-# Modules are compiled when they are first imported, into a cache outside the sources.
+# Modules are compiled when they are first imported, into a cache outside the sources. The cache replaces that of the
+# standard library too, so without writes to it each start would take seconds.
+unset PYTHONDONTWRITEBYTECODE
 export PATH=$directory/bin:$PATH PYTHONPYCACHEPREFIX=$directory/cache/bytecode
 export PYTHONPATH=$root/src/python:$root/example/redis:$root/tests/redis:$root/tests/postgres
 PYTHONPATH+=${EXTRA_PYTHONPATH:+:$EXTRA_PYTHONPATH}
