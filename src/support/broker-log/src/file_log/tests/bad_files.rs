@@ -35,7 +35,7 @@ impl Fault {
                 let file = File::options().write(true).open(&path).unwrap();
                 file.set_len(cut % bytes.len().max(1) as u64).unwrap();
             }
-            Fault::Fail => disk.state.lock().bad_file = Some(name.clone()),
+            Fault::Fail => disk.state.lock().spoil(name),
         }
         let mut expected = expected.clone();
         expected.bad_file = Some((SegmentFile::at(&path).unwrap().shard, bytes));

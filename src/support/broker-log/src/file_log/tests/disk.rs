@@ -2,7 +2,7 @@
 //! durable. After a power loss, any other sector, length and directory entry is either the durable or the current one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
@@ -74,7 +74,7 @@ pub(super) struct State {
     /// How many of those fail, if not all.
     pub(super) failures_left: Option<u32>,
     /// A file whose syncs fail as on a bad sector.
-    pub(super) bad_file: Option<OsString>,
+    bad_file: Option<FileId>,
     /// Whether the next manifest finds the disk full.
     pub(super) is_full: bool,
 }
@@ -112,7 +112,7 @@ impl State {
         };
         let image = self.image();
         self.images.push(image.clone());
-        if self.bad_file.as_deref() == Some(name) {
+        if self.bad_file.is_some() && self.bad_file.as_ref() == image.current.names.get(name) {
             return Err(rustix::io::Errno::IO.into());
         }
         if self.failing == Some(target) && self.failures_left != Some(0) {
@@ -132,6 +132,11 @@ impl State {
             self.durable.contents.insert(*id, content);
         }
         Ok(())
+    }
+
+    /// Makes the syncs of a file fail. A new file that takes its name after its deletion is sound.
+    pub(super) fn spoil(&mut self, name: &OsStr) {
+        self.bad_file = Some(self.image().current.names[name]);
     }
 
     pub(super) fn image(&mut self) -> Image {

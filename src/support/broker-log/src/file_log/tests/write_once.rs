@@ -179,7 +179,7 @@ fn with_unstamped_batch() -> (Disk, PathBuf) {
 #[test]
 fn last_batch_stays_if_its_segment_cannot_be_synced_again() {
     let (disk, segment) = with_unstamped_batch();
-    disk.state.lock().bad_file = segment.file_name().map(Into::into);
+    disk.state.lock().spoil(segment.file_name().unwrap());
     let mut log = open(&disk.directory);
     assert_eq!(log.read(ONE, 10, 1).unwrap(), [large(10, "second")]);
 }
