@@ -160,12 +160,13 @@ mod slow {
         })
     }
 
-    /// The lag falls for 59 seconds of each minute. The period of the job is the subject.
+    /// The lag falls between two bursts. The period of the job is the subject.
     #[test]
     fn consumer_that_falls_behind_a_periodic_job_is_growing() -> Result<()> {
-        const BURST: usize = 240;
+        // A busy machine writes three records a second, and a burst must be far shorter than the period.
+        const BURST: usize = 40;
         const PERIOD_SECONDS: u64 = 60;
-        const READS_PER_SECOND: u64 = 2;
+        const SECONDS_PER_READ: u64 = 3;
         const LIMIT_SECONDS: u64 = 230;
         Rig::run("--shards 1", async |rig| {
             let mut slow = rig.client.subscribe(subscription("slow")).await?;
@@ -182,7 +183,7 @@ mod slow {
                     bursts += 1;
                 }
                 slow.poll().await?[0]
-                    .commit(READS_PER_SECOND * second)
+                    .commit(second / SECONDS_PER_READ)
                     .await?;
                 if rig.warning("slow")? != "growing" {
                     quiet_second = second;
