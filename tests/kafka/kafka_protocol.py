@@ -246,8 +246,7 @@ def many_items_keep_their_order_and_their_own_errors(directory: Path) -> None:
         ("a b", KafkaError.TOPIC_EXCEPTION),
     ]
 
-    counts = (names[0], 2), (names[1], 2), (names[0], 1)
-    growths = [string(name) + struct.pack(">ii", count, -1) for name, count in counts]
+    growths = [string(name) + struct.pack(">ii", 2, -1) for name in (names[0], names[1], names[0])]
     assert errors(wire.CREATE_PARTITIONS, 0, array(*growths) + timeout + b"\0") == [
         *succeeded[:2],
         (names[0], KafkaError.INVALID_PARTITIONS),

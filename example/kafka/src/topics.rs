@@ -89,10 +89,15 @@ pub fn existing(server: &Server, name: &str) -> Result<Group, Refusal> {
     }
 }
 
-pub async fn await_view(server: &Server, shows_change: impl FnMut(&Layout) -> bool) {
-    if let Ok(mut view) = server.broker.cluster_view().await {
-        let _ = tokio::time::timeout(VIEW_TIME, view.wait_for(shows_change)).await;
-    }
+/// Waits until a client's next request finds a change. That may read either view, and either can be ahead.
+pub async fn await_views(server: &Server, mut shows_change: impl FnMut(&Layout) -> bool) {
+    let whole = server.broker.cluster_view().await.ok();
+    let both = async {
+        for mut view in whole.into_iter().chain([server.broker.view()]) {
+            let _ = view.wait_for(&mut shows_change).await;
+        }
+    };
+    let _ = tokio::time::timeout(VIEW_TIME, both).await;
 }
 
 pub async fn create(server: &Server, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -318,7 +323,7 @@ async fn grow_group(server: &Server, name: &str, shards: u32) -> Result<(), Refu
         }
         result => result?,
     };
-    await_view(server, |layout| {
+    await_views(server, |layout| {
         layout
             .group(name)
             .is_none_or(|group| group.shards >= shards)
@@ -352,6 +357,6 @@ async fn delete_group(server: &Server, name: &str) -> Result<(), Refusal> {
     check_name(name)?;
     let id = existing(server, name)?.id;
     server.center.delete_group(&server.cluster, name).await?;
-    await_view(server, |layout| !layout.groups.contains_key(&id)).await;
+    await_views(server, |layout| !layout.groups.contains_key(&id)).await;
     Ok(())
 }

@@ -19,7 +19,7 @@ pub use topic::{Configs, KNOWS_CLEANUP_POLICY, KNOWS_LAGS, rules_of};
 use crate::api::check_items;
 use crate::items::side_by_side;
 use crate::server::Server;
-use crate::topics::{Refusal, await_view, check_name, code_and_message, existing, refuse};
+use crate::topics::{Refusal, await_views, check_name, code_and_message, existing, refuse};
 
 /// The `resource_type` of a topic.
 const TOPIC_RESOURCE: i8 = 2;
@@ -189,7 +189,7 @@ async fn alter(
         }
     }
     server.center.update_group(&server.cluster, change).await?;
-    await_view(server, |layout| {
+    await_views(server, |layout| {
         let shown = layout.settings.get(&group.id);
         let has_settings = shown.map_or(values.is_empty(), |shown| shown.values == values);
         let shown = layout.groups.get(&group.id);
