@@ -53,6 +53,9 @@ async fn setting_without_an_effect_is_refused_unless_the_program_reads_it() -> R
     assert_eq!(refused.unwrap_err().code(), Some(Code::InvalidArgument));
     let new = NewGroup::new("new", 1).setting("retention.ms", "1");
     ensure!(client.create_groups(&name, [new]).await?[0].is_err());
+    let again = NewGroup::new("orders", 1).setting("retention.ms", "1");
+    let refused = client.create_groups(&name, [again]).await?.remove(0);
+    assert_eq!(refused.unwrap_err().code(), Some(Code::AlreadyExists));
     assert_eq!(
         group(&ctl, "orders")?["settings"],
         json!({ "retention": "1h" })

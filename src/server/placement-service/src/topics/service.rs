@@ -93,7 +93,10 @@ impl<'a> Groups<'a> {
             let is_recovered = matches!(origin, Origin::Recovered(_));
             self.store.local().read(|state| {
                 let target = (group.cluster, &group.options);
-                ignored_settings::check(state, target, group.settings.iter(), |_| is_recovered)
+                // A program that creates its groups at each start expects the refusal of a taken name.
+                let exists = state.group_named(group.cluster, &group.name).is_some();
+                let is_stored = |_: &str| is_recovered || exists;
+                ignored_settings::check(state, target, group.settings.iter(), is_stored)
             })?;
             let bind =
                 |state: &State| redis_groups::bind_new(state, &mut group, patch.min_isr.is_some());
