@@ -36,9 +36,8 @@ class Item:
 def item(found: pb.Item) -> Item:
     labels = dict(found.labels) if found.labels else {}
     expires_at, due_at = found.expires_at_ms / 1000 or None, found.due_at_ms / 1000 or None
-    return Item(
-        found.key, found.value, found.create_revision, found.mod_revision, found.version, labels, expires_at, due_at
-    )
+    changed = Revision(found.mod_revision)
+    return Item(found.key, found.value, found.create_revision, changed, found.version, labels, expires_at, due_at)
 
 
 class Listing:

@@ -76,6 +76,9 @@ class Keys(unittest.TestCase):
         a, b, c, _ = events(int(before), 4)
         for after, expected in (a.revision, 1), (b.revision, 2), (c.revision, 3), (whole, 3), (int(b.revision), 1):
             self.assertEqual([it.key for it in events(after, 4 - expected)], keys[expected:])
+        item = client.get("b")
+        assert item
+        self.assertEqual([it.key for it in events(item.mod_revision, 1)], [b"end"])
 
     def test_a_cache_follows_and_lists_again_after_a_compaction(self) -> None:
         client = self.client
