@@ -1,7 +1,7 @@
 """The stream of key changes under a watch or a cache. It fails over without skipping or repeating one."""
 
 from abc import abstractmethod
-from itertools import groupby
+from itertools import chain, groupby
 
 from ._errors import CompactedError
 from ._keys import KV
@@ -33,9 +33,10 @@ class Changes(Stream[pb.WatchResponse]):
         if message.compacted_revision:
             first, last = self._resume.after_revision + 1, message.compacted_revision - 1
             raise CompactedError(f"revisions {first} to {last} are compacted", "OUT_OF_RANGE")
-        self._partial.extend(message.events)
-        if self._partial and self._partial[0].item.mod_revision <= message.revision:
-            received, self._partial = self._partial, []
+        if self._partial and self._partial[0].item.mod_revision > message.revision:
+            self._partial.extend(message.events)
+        else:
+            received, self._partial = chain(self._partial, message.events), []
             for revision, events in groupby(received, lambda it: it.item.mod_revision):
                 if revision <= message.revision:
                     self._add(revision, list(events))

@@ -16,6 +16,7 @@ from ._transport import Transport
 
 # Beyond this many unread events, flow control holds the rest back on the member.
 BUFFERED_MAX = 128
+PUT = pb.KeyEvent.PUT
 
 
 @dataclass(frozen=True)
@@ -32,11 +33,16 @@ class Event:
     by_deadline: bool = False
 
 
+# An unread event: its key, value, revision, number in that revision (0 for the last), labels and `by_deadline`. The
+# garbage collector passes over such a tuple, but would scan thousands of waiting events again and again.
+Unread = tuple[bytes, bytes | None, int, int, dict[str, str], bool]
+
+
 class Watch(Changes):
     """An iterator of events that waits through outages, and ends when it is closed."""
 
     def __init__(self, transport: Transport, request: pb.WatchRequest, after: int | None) -> None:
-        self._events: deque[Event] = deque()
+        self._events: deque[Unread] = deque()
         self._is_open = False
         # The revision in which the watch resumes, and how many of its events it skips.
         self._repeated, self._seen = 0, 0
@@ -62,7 +68,8 @@ class Watch(Changes):
             # Taking this event makes the room for which `_handle` may be waiting.
             if len(self._events) == BUFFERED_MAX:
                 self._changed.notify_all()
-            return self._events.popleft()
+            key, value, revision, seen, labels, by_deadline = self._events.popleft()
+        return Event(key, value, partly_seen(revision, seen) if seen else Revision(revision), labels, by_deadline)
 
     def _handle(self, message: pb.WatchResponse) -> None:
         self._is_open = True
@@ -75,11 +82,10 @@ class Watch(Changes):
     def _add(self, revision: int, events: list[pb.KeyEvent]) -> None:
         skipped = self._seen if revision == self._repeated else 0
         for seen, it in enumerate(events[skipped:], skipped + 1):
-            position = Revision(revision) if seen == len(events) else partly_seen(revision, seen)
             item = it.item
-            value = item.value if it.kind == pb.KeyEvent.PUT else None
+            value = item.value if it.kind == PUT else None
             labels = dict(item.labels) if item.labels else {}
-            self._events.append(Event(item.key, value, position, labels, it.by_deadline))
+            self._events.append((item.key, value, revision, seen % len(events), labels, it.by_deadline))
 
     def __iter__(self) -> Self:
         return self
