@@ -5,6 +5,7 @@ use super::events::Event;
 use super::world::{Process, World};
 use crate::tests::fleet::CLUSTER;
 use placement_model::entity::*;
+use placement_model::unlogged::health::ShardCounts;
 use placement_model::unlogged::intents::{Intent, IntentKind, IntentState};
 use placement_model::{Command, ConfigChange, MOVES_PAUSED};
 use scheduler::Exposure;
@@ -43,6 +44,24 @@ impl World {
                 .progressing
                 .insert(key, (intent.remaining, since));
         }
+        Ok(())
+    }
+
+    /// Where the metrics skip their scan of the shards, that scan would count nothing.
+    pub(super) fn check_proof_of_health(&self) -> Checked {
+        let (state, down) = (self.state(), self.down());
+        if !down.proves_all_healthy(state, CLUSTER) {
+            return Ok(());
+        }
+        let mut counts = ShardCounts::default();
+        for (cursor, shard) in state.walk(CLUSTER, None) {
+            let group = state.group(cursor.shard.group).expect("it has a shard");
+            down.count(&mut counts, cursor.shard, shard, &group.policy, 1);
+        }
+        ensure!(
+            counts.writable == counts.total() && counts.under_replicated == 0,
+            "a false proof of health: {counts:?}"
+        );
         Ok(())
     }
 

@@ -205,6 +205,7 @@ impl World {
                 self.check_writes(id, is_writable)?;
             }
             if self.now().is_multiple_of(10_000) {
+                self.check_proof_of_health()?;
                 self.check_progress()?;
             }
             self.observer.violations.pop().map_or(Ok(()), Err)?;
