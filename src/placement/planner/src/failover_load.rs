@@ -1,5 +1,6 @@
 //! The worst leader load after the failure of any one node. Shards are streamed, so the caller need not hold them all.
 
+use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ pub struct FailoverLoad {
 #[derive(Clone, Debug)]
 pub struct FailoverSimulator {
     nodes: Vec<Loss>,
+    takeovers: Vec<Takeover>,
     shards: u64,
 }
 
@@ -33,10 +35,33 @@ struct Loss {
     weight: u32,
     /// Shards that it leads.
     leads: u32,
-    /// Broker -> number of those shards that it would take over.
-    takeovers: BTreeMap<u32, u32>,
+    /// For each node that could take over some of those shards, the index of its [`Takeover`].
+    takeovers: BTreeMap<u32, usize>,
     /// Shards that no node could take over.
     leaderless: u32,
+}
+
+/// What one node takes over from one that fails.
+#[derive(Clone, Debug)]
+struct Takeover {
+    /// The surviving node's weight, and the shards that it leads already.
+    weight: u32,
+    leads: u32,
+    shards: u32,
+}
+
+impl Takeover {
+    /// The surviving node's leaders for its weight, with one more shard.
+    fn next_fill(&self) -> u64 {
+        (u64::from(self.leads) + u64::from(self.shards) + 1) * 1_000_000 / u64::from(self.weight)
+    }
+}
+
+/// The leader of a shard and its possible successors, in one [`FailoverSimulator`].
+#[derive(Debug)]
+pub struct Succession {
+    lost: Option<u32>,
+    takeovers: SmallVec<usize, 4>,
 }
 
 impl FailoverSimulator {
@@ -50,29 +75,58 @@ impl FailoverSimulator {
         };
         FailoverSimulator {
             nodes: nodes.map(loss).collect(),
+            takeovers: Vec::new(),
             shards: 0,
         }
     }
 
     /// Adds a shard, given its leader and its in-sync replicas.
     pub fn count(&mut self, leader: Option<u32>, complete: impl Iterator<Item = u32>) {
+        let succession = self.succession(leader, complete);
+        self.add(&succession);
+    }
+
+    /// Looks up a leader and its in-sync replicas, once for all shards that have them.
+    pub fn succession(
+        &mut self,
+        leader: Option<u32>,
+        complete: impl Iterator<Item = u32>,
+    ) -> Succession {
+        let mut succession = Succession {
+            lost: leader.filter(|node| self.nodes[*node as usize].weight > 0),
+            takeovers: SmallVec::new(),
+        };
+        let Some(lost) = succession.lost else {
+            return succession;
+        };
+        for survivor in complete.filter(|node| *node != lost) {
+            let Loss { weight, leads, .. } = self.nodes[survivor as usize];
+            if weight > 0 {
+                let known = &mut self.nodes[lost as usize].takeovers;
+                let index = known.entry(survivor).or_insert_with(|| {
+                    self.takeovers.push(Takeover {
+                        weight,
+                        leads,
+                        shards: 0,
+                    });
+                    self.takeovers.len() - 1
+                });
+                succession.takeovers.push(*index);
+            }
+        }
+        succession
+    }
+
+    /// Adds a shard that has this `succession`.
+    pub fn add(&mut self, succession: &Succession) {
         self.shards += 1;
-        let can_lead = |node: &u32| self.nodes[*node as usize].weight > 0;
-        let Some(lost) = leader.filter(can_lead) else {
+        let Some(lost) = succession.lost else {
             return;
         };
-        let takeovers = &self.nodes[lost as usize].takeovers;
-        let fill = |candidate: &u32| {
-            let (node, more) = (&self.nodes[*candidate as usize], takeovers.get(candidate));
-            let leads = u64::from(node.leads) + u64::from(more.copied().unwrap_or_default()) + 1;
-            leads * 1_000_000 / u64::from(node.weight)
-        };
-        let fit = complete.filter(|node| *node != lost && can_lead(node));
-        let candidate = fit.min_by_key(fill);
-        let loss = &mut self.nodes[lost as usize];
-        match candidate {
-            Some(candidate) => *loss.takeovers.entry(candidate).or_default() += 1,
-            None => loss.leaderless += 1,
+        let candidates = succession.takeovers.iter().copied();
+        match candidates.min_by_key(|index| self.takeovers[*index].next_fill()) {
+            Some(index) => self.takeovers[index].shards += 1,
+            None => self.nodes[lost as usize].leaderless += 1,
         }
     }
 
@@ -87,7 +141,8 @@ impl FailoverSimulator {
             let takeovers = loss
                 .takeovers
                 .iter()
-                .map(|(candidate, more)| (*candidate, *more));
+                .map(|(candidate, index)| (*candidate, self.takeovers[*index].shards))
+                .filter(|(_, more)| *more > 0);
             // Of the nodes that take over nothing, only the busiest matters.
             let others = busiest.iter().filter(|node| **node != lost);
             for (survivor, more) in takeovers.chain(others.map(|node| (*node, 0))) {

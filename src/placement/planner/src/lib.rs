@@ -43,7 +43,7 @@ mod tests;
 mod words;
 
 pub use blocked::{Blocked, Shortage};
-pub use failover_load::{FailoverLoad, FailoverSimulator};
+pub use failover_load::{FailoverLoad, FailoverSimulator, Succession};
 pub use forecast::{Event, Forecast, ForecastCounts, failover_load, loads};
 pub use lookup::shard_of;
 pub use motive::Motive;

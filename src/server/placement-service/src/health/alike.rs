@@ -55,14 +55,15 @@ impl<'a> Kinds<'a> {
         }
     }
 
-    pub(crate) fn add(&mut self, id: ShardId, shard: &Shard) {
+    /// Returns the index of the shard's kind.
+    pub(crate) fn add(&mut self, id: ShardId, shard: &Shard) -> usize {
         if !self.apart.contains(&id) {
             let latest = &mut self.latest[hash(shard)];
             if let Some(kind) = self.kinds.get_mut(*latest)
                 && kind.includes(id, shard)
             {
                 kind.count += 1;
-                return;
+                return *latest;
             }
             *latest = self.kinds.len();
         }
@@ -71,6 +72,7 @@ impl<'a> Kinds<'a> {
             shard: shard.clone(),
             count: 1,
         });
+        self.kinds.len() - 1
     }
 
     /// The kinds, in the order of their first shards.

@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use placement_model::entity::{BrokerId, BrokerKey, ClusterId, GroupId, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardCounts, ShardState};
 use placement_model::unlogged::intents::{Intent, IntentState};
-use planner::FailoverSimulator;
+use planner::{FailoverSimulator, Succession};
 use rest_types::health::{Report, WorstLoss};
 use scheduler::{Exposure, Loss};
 use state_machine::placement::Scan;
@@ -35,6 +35,8 @@ struct LossForecast {
     cluster: ClusterId,
     nodes: Vec<BrokerId>,
     losses: FailoverSimulator,
+    /// The succession of each [kind](Kinds) in the current batch of the scan; `None` in an assignment group.
+    successions: Vec<Option<Succession>>,
     /// The last assignment group in the scan, and the positions of the brokers that may own its shards.
     owners: (Option<GroupId>, Vec<u32>),
 }
@@ -54,22 +56,28 @@ impl LossForecast {
         LossForecast {
             cluster,
             owners: (None, Vec::new()),
+            successions: Vec::new(),
             losses: FailoverSimulator::new(weighed),
             nodes: state.brokers(cluster).map(|node| node.id).collect(),
         }
     }
 
-    fn count(&mut self, state: &placement_model::State, id: ShardId, shard: &Shard) {
+    fn count(&mut self, state: &placement_model::State, id: ShardId, shard: &Shard, kind: usize) {
         let nodes = &self.nodes;
         // Brokers that registered after the scan began are ignored.
         let position = |node: BrokerId| u32::try_from(nodes.binary_search(&node).ok()?).ok();
-        let leader = shard.leader.and_then(|leader| position(leader.node));
-        let options = state.options(id.group);
-        if !options.is_assignment() {
-            return self.losses.count(leader, shard.isr().filter_map(position));
+        let leader = || shard.leader.and_then(|leader| position(leader.node));
+        if kind == self.successions.len() {
+            let is_replicated = !state.options(id.group).is_assignment();
+            let isr = shard.isr().filter_map(position);
+            let succession = is_replicated.then(|| self.losses.succession(leader(), isr));
+            self.successions.push(succession);
+        }
+        if let Some(succession) = &self.successions[kind] {
+            return self.losses.add(succession);
         }
         if self.owners.0 != Some(id.group) {
-            let brokers = state.brokers(self.cluster);
+            let (brokers, options) = (state.brokers(self.cluster), state.options(id.group));
             let eligible = brokers.filter(|broker| broker.may_own(&options.rules));
             self.owners = (
                 Some(id.group),
@@ -79,7 +87,7 @@ impl LossForecast {
         let owners = &self.owners.1;
         let turns = (id.number as usize..).take(owners.len().min(SUCCESSORS_MAX));
         self.losses
-            .count(leader, turns.map(|turn| owners[turn % owners.len()]));
+            .count(leader(), turns.map(|turn| owners[turn % owners.len()]));
     }
 }
 
@@ -142,9 +150,9 @@ impl<'a> Health<'a> {
         let with_reports = shards_with_reports(&readiness);
         let mut read = |state: &placement_model::State| {
             let mut kinds = Kinds::new(&with_reports);
+            forecast.successions.clear();
             let has_more = scan.step(state, SCAN_BATCH, |id, shard| {
-                forecast.count(state, id, shard);
-                kinds.add(id, shard);
+                forecast.count(state, id, shard, kinds.add(id, shard));
                 true
             });
             let mut checker = ProblemChecker::new(state, &down, &readiness);
