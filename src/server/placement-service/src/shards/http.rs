@@ -13,16 +13,15 @@ use crate::http::names::{Named, cluster, shard, shard_parts};
 use crate::http::pages::{next_of, next_page};
 use crate::http::shared::Shared;
 use crate::names::{ClusterName, shard_name};
-use axum::Json;
 use axum::extract::{Request, State};
-use axum::response::{IntoResponse, Response};
+use axum::response::IntoResponse;
 use explain::explain;
-use frontend::server::http::ApiError;
 use frontend::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use frontend::server::http::decode::{AFTER, LIMIT, Query};
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use http::{Uri, header};
+use frontend::server::http::{ApiError, Json};
+use http::Uri;
 use placement_model::entity::{BrokerId, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState};
 use placement_model::unlogged::requests::Resharding;
@@ -228,7 +227,7 @@ async fn list(
     name: Named<String>,
     uri: Uri,
     query: Query,
-) -> Result<Response, ApiError> {
+) -> Result<Json<Shards>, ApiError> {
     let (cluster, wants_offsets) = (cluster(name)?, query.flag(OFFSETS)?);
     let mut list = match Order::of(&query)? {
         Some(order) => sorted_page(&shared, &cluster, order, &query, &uri).await?,
@@ -250,9 +249,7 @@ async fn list(
     if wants_offsets {
         add_offsets(&shared, &mut list.shards).await;
     }
-    // `Json` writes to a `BytesMut`, whose many small writes take longer than building the page.
-    let body = serde_json::to_vec(&list).expect("a page of shards is JSON");
-    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+    Ok(Json(list))
 }
 
 async fn add_offsets(shared: &Shared, shards: &mut [ShardView]) {

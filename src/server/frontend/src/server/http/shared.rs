@@ -1,6 +1,6 @@
 //! What the handlers of all features share.
 
-use axum::Json;
+use super::Json;
 use serde::Serialize;
 use utoipa::ToSchema;
 
