@@ -221,8 +221,10 @@ impl Core {
         let context = &mut self.context;
         let confirmed_ms = context.clocks.confirmed_ms(time_ms, &context.contacts);
         self.replicas.visit_all(context, |replica, context| {
+            let start = replica.log.start();
             replica.expire(time_ms, confirmed_ms, context);
-            replica.plan_compaction(&self.settings, time_ms, confirmed_ms, context);
+            let has_plan = replica.plan_compaction(&self.settings, time_ms, confirmed_ms, context);
+            has_plan || replica.log.start() != start || !replica.log.is_settled()
         });
         self.cleaner.watch_backlog(&mut self.replicas, context);
     }

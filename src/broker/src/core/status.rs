@@ -60,7 +60,9 @@ impl Core {
         }
         let awake = self.replicas.awake().map(|(_, replica)| replica);
         let mut status = self.status_of(awake, None, &[]);
-        for (&(group, number), leader) in self.replicas.sleeping_leaders() {
+        let sleeping = self.replicas.sleeping_leaders();
+        status.shards.reserve(sleeping.len());
+        for (&(group, number), leader) in sleeping {
             if leader.has_machine {
                 status.machine_groups.push(group);
             }
@@ -263,6 +265,7 @@ impl Core {
                 requests_per_second: rate(traffic.requests),
             };
             loads.push((replica.log.id(), load));
+            false
         };
         self.replicas.visit_all(&mut self.context, take_load);
         loads

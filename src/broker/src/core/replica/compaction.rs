@@ -21,14 +21,16 @@ const HURRY_MS: u64 = 60_000;
 
 impl Replica {
     /// Checks each second what stands against compaction, and has a leader direct it. The times are those by which
-    /// records expire.
+    /// records expire. Returns whether the replica is or was subject to compaction.
     pub(crate) fn plan_compaction(
         &mut self,
         settings: &Settings,
         time_ms: u64,
         confirmed_ms: u64,
         context: &mut Context,
-    ) {
+    ) -> bool {
+        let compaction = &self.log.compaction;
+        let had_plan = compaction.target.is_some() || compaction.obstacle.is_some();
         let is_wanted = context.compactor.is_some()
             && self.is_assigned()
             && !settings.compaction(self.log.id().group).is_empty();
@@ -65,6 +67,7 @@ impl Replica {
         compaction.obstacle = obstacle;
         compaction.due_since_ms = is_due.then(|| compaction.due_since_ms.unwrap_or(context.now_ms));
         compaction.failure.take_if(|_| !is_due);
+        is_wanted || had_plan
     }
 
     /// Which records the least lag keeps from the cleaner. Unlike a lag in the group's settings, the default one yields

@@ -1,7 +1,7 @@
 //! All replicas of a broker, and which of them are *asleep*: they have no periodic work, so scans pass over them.
 //!
 //! A replica falls asleep only if `Replica::may_sleep` says so, and every mutable access from outside this file wakes
-//! it. What a sleeping replica does not own can still give it work, so scans visit it during a fault that concerns all
+//! it, apart from `Replicas::visit_all`. What a sleeping replica does not own can still give it work, so scans visit it during a fault that concerns all
 //! leaders, and while a probe is due. Only a *sweep* of all replicas finds corruption that the storage has met in a
 //! read whose result has not reached the replica.
 
@@ -167,15 +167,17 @@ impl Replicas {
         &self.index.sleeping_leaders
     }
 
-    /// Calls `call` on every replica. Only those are awake afterwards that then have work.
+    /// Calls `call` on every replica. It returns whether it may have given the replica work, or finished some; only
+    /// then is the replica's sleep decided anew, which costs more than most calls.
     pub(in crate::core) fn visit_all(
         &mut self,
         context: &mut Context,
-        mut call: impl FnMut(&mut Replica, &mut Context),
+        mut call: impl FnMut(&mut Replica, &mut Context) -> bool,
     ) {
         for (key, replica) in &mut self.all {
-            call(replica, context);
-            self.index.update(*key, replica, context);
+            if call(replica, context) {
+                self.index.update(*key, replica, context);
+            }
         }
     }
 
@@ -186,7 +188,10 @@ impl Replicas {
             self.swept_ms = context.now_ms;
         }
         if is_sweep || context.concerns_all_leaders() {
-            return self.visit_all(context, Replica::tick);
+            return self.visit_all(context, |replica, context| {
+                replica.tick(context);
+                true
+            });
         }
         // The first leader with that follower takes a single probe, whether or not it is asleep.
         let mut visited = Bound::Unbounded;
