@@ -52,6 +52,7 @@ mod watch;
 
 use std::ffi::OsString;
 use std::io;
+use std::mem::ManuallyDrop;
 
 use clap::{ArgMatches, FromArgMatches};
 use tokio::runtime::{Builder, Runtime};
@@ -86,7 +87,8 @@ pub fn run(
 }
 
 fn execute(words: &[OsString]) -> Result<(), Error> {
-    let (arguments, _) = parse(words)?;
+    // Freeing the tree of all commands would be a tenth of a short call's work.
+    let (arguments, _) = parse_with(&mut ManuallyDrop::new(tree::command()), words)?;
     let output = Output::new(arguments.output);
     let center = Center::new(arguments.center);
     let runtime = runtime(&arguments.command).map_err(Error::Runtime)?;
@@ -104,11 +106,14 @@ fn runtime(command: &Command) -> io::Result<Runtime> {
 
 /// Parses the arguments after the binary name. Also returns the name of the innermost subcommand.
 fn parse(words: &[OsString]) -> Result<(Arguments, String), Error> {
-    let mut root = tree::command();
+    parse_with(&mut tree::command(), words)
+}
+
+fn parse_with(root: &mut clap::Command, words: &[OsString]) -> Result<(Arguments, String), Error> {
     let name = OsString::from(root.get_name());
     let matches = root.try_get_matches_from_mut([&name].into_iter().chain(words));
     let parsed = matches.and_then(|matches| {
-        signs::check(&root, &matches)?;
+        signs::check(root, &matches)?;
         Ok((
             Arguments::from_arg_matches(&matches)?,
             leaf_command_name(&matches),
@@ -116,7 +121,7 @@ fn parse(words: &[OsString]) -> Result<(Arguments, String), Error> {
     });
     parsed.map_err(|error| {
         let error = escaped_usage_error(words).unwrap_or(error);
-        Error::Usage(Box::new(suggest::improve(error, &root, words)))
+        Error::Usage(Box::new(suggest::improve(error, root, words)))
     })
 }
 
