@@ -26,6 +26,8 @@ const VALUE_CHARACTERS_MAX: usize = 64;
 
 /// Characters between two columns of a table.
 const GAP: u16 = 2;
+/// The widest cell to which the others of its column are padded. One long key would otherwise lengthen every row.
+const PADDED_WIDTH_MAX: usize = 300;
 
 /// Moves the cursor home and clears the screen.
 const CLEAR_SCREEN: &[u8] = b"\x1b[H\x1b[2J";
@@ -229,7 +231,7 @@ fn unwrapped(header: &[&str], mut rows: Vec<Vec<String>>) -> String {
         widths.resize(widths.len().max(row.len()), 1);
         for (cell, width) in row.iter_mut().zip(&mut widths) {
             *cell = printable(cell);
-            *width = text_width(cell).max(*width);
+            widen(width, cell);
         }
     }
     let lines = rows.into_iter().map(|row| {
@@ -241,6 +243,13 @@ fn unwrapped(header: &[&str], mut rows: Vec<Vec<String>>) -> String {
         line
     });
     lines.collect::<Vec<_>>().join("\n")
+}
+
+/// Makes room for a cell in the `width` of its column, unless the cell is too wide for that.
+fn widen(width: &mut usize, cell: &str) {
+    if let own @ ..=PADDED_WIDTH_MAX = text_width(cell) {
+        *width = own.max(*width);
+    }
 }
 
 /// Replaces `line` with the cells, each padded to the width of its column.

@@ -6,7 +6,7 @@ use std::io::{self, BufRead, BufReader, BufWriter, Write};
 use serde::Serialize;
 
 use super::spool::Spool;
-use super::{Output, align, has_headers, is_plain, printable, printable_json, table, text_width};
+use super::{Output, align, has_headers, is_plain, printable, printable_json, table, widen};
 
 /// The size of one write to a pipe.
 const WRITE_BYTES: usize = 64 << 10;
@@ -21,7 +21,7 @@ pub struct Rows {
 
 struct Column {
     title: &'static str,
-    /// The width of the widest cell.
+    /// The width to which the cells are padded.
     width: usize,
     is_shown: bool,
 }
@@ -50,7 +50,7 @@ impl Rows {
             if !is_plain(&cell) {
                 cell = printable(&cell);
             }
-            column.width = column.width.max(text_width(&cell));
+            widen(&mut column.width, &cell);
             column.is_shown |= is_set(&cell);
             self.line.push_str(&cell);
             self.line.push('\t');
@@ -89,7 +89,7 @@ impl Rows {
     fn write(mut self, out: &mut dyn Write) -> io::Result<()> {
         if has_headers() {
             for column in &mut self.columns {
-                column.width = column.width.max(text_width(column.title));
+                widen(&mut column.width, column.title);
             }
             let shown = self.columns.iter().filter(|column| column.is_shown);
             align(
@@ -209,6 +209,20 @@ mod tests {
         assert_eq!(fitted(&titles, shown(), None), whole);
         assert_eq!(filled(20).into_table().unwrap(), table(&titles, shown()));
         assert_eq!(written(0), "NAME  LONG TITLE\n");
+    }
+
+    #[test]
+    fn one_long_cell_pads_no_other_row() {
+        let long = "k".repeat(20_000);
+        let cells = [["a", "1"], [&long, "2"]].map(|row| row.map(str::to_owned));
+        let mut rows = Rows::new(&["KEY", "VALUE"], &[]);
+        cells.iter().for_each(|row| rows.push(row.clone()));
+        let mut text = Vec::new();
+        rows.write(&mut text).unwrap();
+        let expected = format!("KEY  VALUE\na    1\n{long}  2");
+        assert_eq!(String::from_utf8(text).unwrap(), format!("{expected}\n"));
+        let whole = fitted(&["KEY", "VALUE"], cells.map(Vec::from), None);
+        assert_eq!(whole, expected);
     }
 
     #[test]
