@@ -138,6 +138,11 @@ pub enum Error {
         "history before revision {0} is compacted: read the keys, then watch from that read's revision"
     )]
     Compacted(i64),
+    /// The revision of a list's first page was compacted before its last page.
+    #[error(
+        "the history was compacted while the keys were being listed: run this again, or keep more history"
+    )]
+    ListCompacted,
     /// A profile, label or setting does not exist.
     #[error("{0}")]
     Missing(String),

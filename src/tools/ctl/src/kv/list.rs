@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use bytes::Bytes;
+use conventions::refusal::Refusal;
 use placement_model::counted;
 use protocol::placement::v1::{
     Consistency, Item, ListPrefixRequest, ListPrefixResponse, SearchRequest,
@@ -143,7 +144,12 @@ async fn read(
             };
             session.kv().search(session.request(search)).await
         };
-        let page = session.call(Effect::Read, send).await?;
+        let page = match session.call(Effect::Read, send).await {
+            Err(error) if list.revision == 0 && error.refusal() == Some(Refusal::Compacted) => {
+                return Err(Error::ListCompacted);
+            }
+            page => page?,
+        };
         found.add(&page);
         add(&page.items)?;
     }
