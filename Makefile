@@ -249,6 +249,7 @@ test-long: setup ## simulate thousands of seeds and every mutant, optimized; ARG
 	    compacted_logs_keep versions_never_answer)
 	@$(if $(ARGS),,SIM_SEEDS=5000 $(CARGO_TEST) --tests -- core::tests::slow::one_leader partitions::slow::failsafe_mode_adds \
 	    slow_consumers::every_shard consumer_statuses::slow::warnings_ deletions::slow::no_child)
+	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter every_mutant_is_found every_fault_that_is_put_back")
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter no_offset_goes_back")
 	@$(if $(ARGS),,$(MAKE) test ARGS="--ignore-default-filter broker::silence_calm::")
 
