@@ -86,11 +86,10 @@ pub(super) fn read(segment_path: &Path, segment: &Segment) -> io::Result<Vec<(u6
     Ok(marks)
 }
 
-/// The indexes in `directory` whose segment has no file. Version 0.8.0 deletes a segment without its index.
-pub(super) fn orphans(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let segments = segment::list(directory)?;
-    let used: HashSet<PathBuf> = segments.iter().map(|segment| path(segment)).collect();
-    let mut indexes = segment::list_with(directory, EXTENSION)?;
-    indexes.retain(|index| !used.contains(index));
-    Ok(indexes)
+/// The indexes in `directory` that belong to none of its `segments`. Version 0.8.0 deletes a segment without its index.
+pub(super) fn orphans(directory: &Path, segments: &HashSet<PathBuf>) -> io::Result<Vec<PathBuf>> {
+    segment::list_where(directory, |path| {
+        path.extension().is_some_and(|own| own == EXTENSION)
+            && !segments.contains(&path.with_extension(segment::EXTENSION))
+    })
 }

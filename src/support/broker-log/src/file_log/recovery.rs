@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::checkpoint::{Checkpoint, Running};
-use super::deleter::delete_now;
+use super::deleter::{delete_now, delete_segment};
 use super::disk::sync_path;
 use super::index;
 use super::manifest::{self, COMPACTED_FORMAT, Manifest, WHOLE_FORMAT};
@@ -274,6 +274,7 @@ impl Recovery {
     /// that can be deleted in the background, and deletes the others.
     fn check_files(&mut self) -> io::Result<Vec<SegmentFile>> {
         let mut unlisted: HashSet<PathBuf> = segment::list(&self.path)?.into_iter().collect();
+        delete_now(index::orphans(&self.path, &unlisted)?);
         for shard in self.shards.values_mut() {
             shard.check_segments(&self.path);
             for segment in shard.segments.iter() {
@@ -292,10 +293,9 @@ impl Recovery {
             // A higher number is about to be assigned again, and after a loss the start itself may need the room.
             match SegmentFile::at(&path).filter(|file| file.number <= self.manifest.last_segment) {
                 Some(file) if self.replay.is_complete => leftovers.push(file),
-                _ => delete_now([path]),
+                _ => drop(delete_segment(&path)),
             }
         }
-        delete_now(index::orphans(&self.path)?);
         Ok(leftovers)
     }
 }

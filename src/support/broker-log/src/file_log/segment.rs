@@ -24,7 +24,7 @@ use crate::{Record, ShardId};
 /// The extension of the corrupt files that are kept after a loss.
 pub(super) const CORRUPT_EXTENSION: &str = "damaged";
 
-const EXTENSION: &str = "log";
+pub(super) const EXTENSION: &str = "log";
 const CHECKSUM_BYTES: usize = size_of::<u32>();
 const BATCH_BIT: u32 = 1 << 31;
 /// The distance in bytes between two positions that a [`Reader`] remembers.
@@ -154,16 +154,20 @@ pub(super) fn first_checksum(offset: u64, record: &Record) -> u32 {
 }
 
 pub(super) fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    list_with(directory, EXTENSION)
+    list_where(directory, |path| {
+        path.extension().is_some_and(|own| own == EXTENSION)
+    })
 }
 
-pub(super) fn list_with(directory: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
-    let mut paths: Vec<PathBuf> = directory
-        .read_dir()?
-        .map(|entry| Ok(entry?.path()))
-        .collect::<io::Result<_>>()?;
-    paths.retain(|path| path.extension().is_some_and(|own| own == extension));
-    Ok(paths)
+/// The files of a directory that are wanted. The paths of the others are not kept, because they may be many.
+pub(super) fn list_where(
+    directory: &Path,
+    is_wanted: impl Fn(&Path) -> bool,
+) -> io::Result<Vec<PathBuf>> {
+    let paths = directory.read_dir()?.map(|entry| Ok(entry?.path()));
+    paths
+        .filter(|path: &io::Result<PathBuf>| path.as_deref().map_or(true, &is_wanted))
+        .collect()
 }
 
 /// The length field of the record with which `bytes` begin, including the bit that marks a batch.
