@@ -75,8 +75,10 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
 }
 
 pub fn existing(server: &Server, name: &str) -> Result<Group, Refusal> {
-    match server.broker.view().layout().group(name) {
-        Some(group) => Ok(group.clone()),
+    // The layout is released first, because `shard` would wait behind an update that waits for this reader.
+    let found = server.broker.view().layout().group(name).cloned();
+    match found {
+        Some(group) => Ok(group),
         None => match server.broker.shard(name, 0) {
             Err(error @ Error::Unavailable(_)) => {
                 refuse(ResponseError::RequestTimedOut, error.to_string())
