@@ -236,7 +236,7 @@ test-all: ## run every suite and print a table of the results; it resumes, and A
 
 stress-test: test-tools ## run what make test leaves out: longer tests, doc tests, sweeps, scale and memory
 	@$(if $(ARGS),,export PLACEMENT_TEST_SMALL_WAL=1 && $(SUITES) \
-	    Rust $(call rust_suite,5,--filterset '$(SLOW)') \
+	    Rust $(call rust_suite,4,--filterset '$(SLOW)') \
 	    Python $(call quote,$(UNITTEST) --speed slow) $(call documentation_suite))
 	@$(SUITES) Rust $(call rust_suite,2,--filterset '$(STRESS)$(if $(ARGS), | $(SLOW))' $(ARGS))
 

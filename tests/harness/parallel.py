@@ -15,6 +15,8 @@ from pathlib import Path
 
 # The Rust tests run at the same time, and take about as long.
 MODULES_PER_CPU = 2
+# The slow Rust tests take far longer than these, and more servers at a time would only starve one another.
+SLOW_MODULES_PER_CPU = 1
 # The exit status of unittest for a module in which no test is selected.
 NO_TESTS = 5
 
@@ -60,7 +62,8 @@ def run_all(arguments: argparse.Namespace) -> None:
         sys.exit(f"{arguments.directory} has no test modules")
     is_selection = arguments.names or arguments.speed == "slow"
     has_failed = False
-    with ThreadPoolExecutor(MODULES_PER_CPU * len(os.sched_getaffinity(0))) as pool:
+    per_cpu = SLOW_MODULES_PER_CPU if arguments.speed == "slow" else MODULES_PER_CPU
+    with ThreadPoolExecutor(per_cpu * len(os.sched_getaffinity(0))) as pool:
         for module, result in zip(modules, pool.map(run_in_child, modules), strict=True):
             print(result.stdout, flush=True)
             if result.returncode and not (is_selection and result.returncode == NO_TESTS):
