@@ -79,6 +79,8 @@ mod slow {
         fleet.create_jobs(2, 2)?;
         fleet.wait_for_state("jobs/1", "ready", "")?;
         let next = 3 - fleet.wait_for_state("jobs/0", "starting", "")?;
+        // Balancing could move the shard back before the transfer is seen.
+        fleet.ctl().until_ok("cluster balance manual")?;
         fleet
             .ctl()
             .until_ok(&format!("shard transfer jobs/0 --to {next}"))?;

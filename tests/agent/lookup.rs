@@ -408,6 +408,11 @@ mod slow {
             .call()?
             .into_body()
             .into_reader();
+        // The center ends a stream that is left unread.
+        let reading = std::thread::spawn(move || {
+            let lines = BufReader::new(stream).lines().map_while(Result::ok);
+            Vec::from_iter(lines.filter(|line| line.starts_with("data:")).take(50_000))
+        });
         let (mut next, mut table) = (format!("{groups}/g/leaders?wait_ms=100"), Vec::new());
         let mut poll = || {
             let update = get_json(&format!("{base}{next}"))?;
@@ -434,12 +439,7 @@ mod slow {
             poll().filter(|all| all.iter().all(|it| *it > Some(1)))
         })?;
         ureq::delete(format!("{base}{groups}/g")).call()?;
-        let events: Vec<String> = BufReader::new(stream)
-            .lines()
-            .map_while(Result::ok)
-            .filter(|it| it.starts_with("data:"))
-            .take(500)
-            .collect();
+        let events = reading.join().expect("the reader has not panicked");
         assert!(
             events[0].contains(r#""reset":true"#) && events[events.len() - 1].contains("not_found")
         );
