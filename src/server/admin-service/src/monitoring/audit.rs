@@ -1,9 +1,9 @@
 //! `GET /v1/audit`: the merged audit logs of all members.
 
 use super::Shared;
+use axum::Json;
 use axum::extract::State;
 use frontend::audit::AuditEntry;
-use frontend::server::http::Json;
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};

@@ -1,11 +1,11 @@
 //! `GET /v1/config`: this member's configuration. The response and its schema are derived from the key table.
 
 use super::Shared;
+use axum::Json;
 use axum::extract::State;
 use config::Config;
 use config::settings::keys::Kind;
 use config::settings::{KEYS, Key, Settings};
-use frontend::server::http::Json;
 use frontend::server::http::reference::{Api, about};
 use serde_json::{Map, Value, json};
 

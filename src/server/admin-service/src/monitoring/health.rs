@@ -6,9 +6,9 @@
 
 use super::Shared;
 use crate::members::{MemberView, describe_stall};
+use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
-use frontend::server::http::Json;
 use frontend::server::http::decode::lenient_values;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};

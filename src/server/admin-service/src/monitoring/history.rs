@@ -4,9 +4,9 @@
 
 use super::Shared;
 use crate::members::{MemberStats, NodeStatus};
+use axum::Json;
 use axum::extract::State;
 use frontend::raft::{Caller, Deadline};
-use frontend::server::http::Json;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, about};
 use parking_lot::Mutex;

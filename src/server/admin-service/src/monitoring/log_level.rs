@@ -3,10 +3,10 @@
 //! The embedding binary owns the logging system and provides a [`LogLevel`].
 
 use super::Shared;
+use axum::Json;
 use axum::extract::{Request, State};
 use frontend::audit::AuditLog;
 use frontend::error::Outcome;
-use frontend::server::http::Json;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, about};

@@ -2,11 +2,11 @@
 
 use super::Shared;
 use crate::members::progress;
+use axum::Json;
 use axum::extract::State;
 use consensus::Role;
 use frontend::VERSION;
 use frontend::server::etcd::{ETCD_API_VERSION, ETCD_CLUSTER_VERSION};
-use frontend::server::http::Json;
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};

@@ -2,9 +2,9 @@
 
 pub(crate) mod settings;
 
+use axum::Json;
 use axum::extract::{Request, State};
 use frontend::raft::Caller;
-use frontend::server::http::Json;
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};

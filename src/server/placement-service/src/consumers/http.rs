@@ -4,12 +4,13 @@ use crate::http::names::{Named, cluster, in_cluster, named};
 use crate::http::pages::{AFTER, next_of};
 use crate::http::shared::Shared;
 use crate::names::{ClusterName, ConsumerGroupName};
+use axum::Json;
 use axum::extract::{Request, State};
 use frontend::kv::http::{SESSION, SHARD};
+use frontend::server::http::ApiError;
 use frontend::server::http::decode::{LIMIT, Query};
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use frontend::server::http::{ApiError, Json};
 use http::Uri;
 use placement_model::ConsumptionChange;
 use rest_types::consumers::{

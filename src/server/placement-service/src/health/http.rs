@@ -2,9 +2,10 @@
 
 use crate::http::names::{Named, cluster};
 use crate::http::shared::Shared;
+use axum::Json;
 use axum::extract::State;
+use frontend::server::http::ApiError;
 use frontend::server::http::reference::{Api, about};
-use frontend::server::http::{ApiError, Json};
 use rest_types::health::Intents;
 use rest_types::health::Report;
 

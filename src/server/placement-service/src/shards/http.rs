@@ -13,15 +13,16 @@ use crate::http::names::{Named, cluster, shard, shard_parts};
 use crate::http::pages::{next_of, next_page};
 use crate::http::shared::Shared;
 use crate::names::{ClusterName, shard_name};
+use axum::Json;
 use axum::extract::{Request, State};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use explain::explain;
+use frontend::server::http::ApiError;
 use frontend::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use frontend::server::http::decode::{AFTER, LIMIT, Query};
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use frontend::server::http::{ApiError, Json};
-use http::Uri;
+use http::{Uri, header};
 use placement_model::entity::{BrokerId, Shard, ShardId};
 use placement_model::unlogged::health::{Readiness, ShardState};
 use placement_model::unlogged::requests::Resharding;
@@ -227,7 +228,7 @@ async fn list(
     name: Named<String>,
     uri: Uri,
     query: Query,
-) -> Result<Json<Shards>, ApiError> {
+) -> Result<Response, ApiError> {
     let (cluster, wants_offsets) = (cluster(name)?, query.flag(OFFSETS)?);
     let mut list = match Order::of(&query)? {
         Some(order) => sorted_page(&shared, &cluster, order, &query, &uri).await?,
@@ -249,7 +250,9 @@ async fn list(
     if wants_offsets {
         add_offsets(&shared, &mut list.shards).await;
     }
-    Ok(Json(list))
+    // `Json` writes to a `BytesMut`, whose many small writes take longer than building the page.
+    let body = serde_json::to_vec(&list).expect("a page of shards is JSON");
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
 async fn add_offsets(shared: &Shared, shards: &mut [ShardView]) {

@@ -2,8 +2,8 @@
 
 use super::Shared;
 use super::users::Named;
+use axum::Json;
 use axum::extract::{Request, State};
-use frontend::server::http::Json;
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;

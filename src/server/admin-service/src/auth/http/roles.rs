@@ -3,12 +3,12 @@
 
 use super::Shared;
 use super::users::{Deleted, Named};
+use axum::Json;
 use axum::extract::{Request, State};
 use bytes::Bytes;
 use frontend::audit::wording;
 use frontend::error::ServiceError;
 use frontend::raft::Caller;
-use frontend::server::http::Json;
 use frontend::server::http::decode::Query;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;

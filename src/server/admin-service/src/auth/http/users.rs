@@ -1,10 +1,10 @@
 //! `/v1/users`, `/v1/login`, `/v1/logout` and `/v1/access`: users and authentication. The semantics are in `auth`.
 
 use super::Shared;
+use axum::Json;
 use axum::extract::{Request, State};
 use frontend::auth::password::Password;
 use frontend::error::ServiceError;
-use frontend::server::http::Json;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
 use frontend::server::http::path::Names;

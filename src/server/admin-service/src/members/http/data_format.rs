@@ -1,8 +1,8 @@
 //! `/v1/data-format`: raises the data format. `/v1/status?all=true` shows that of each member.
 
 use super::Shared;
+use axum::Json;
 use axum::extract::{Request, State};
-use frontend::server::http::Json;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, about};

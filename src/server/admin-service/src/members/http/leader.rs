@@ -3,9 +3,9 @@
 use super::Shared;
 use crate::members::MemberRef;
 use crate::members::audit::audited;
+use axum::Json;
 use axum::extract::{Request, State};
 use frontend::error::admin::AdminError;
-use frontend::server::http::Json;
 use frontend::server::http::error::ApiError;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, about};

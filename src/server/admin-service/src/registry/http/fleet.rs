@@ -2,10 +2,11 @@
 
 use super::registry;
 use ::registry::entity::RestartMode;
+use axum::Json;
 use axum::extract::{Request, State};
+use frontend::server::http::ApiError;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use frontend::server::http::{ApiError, Json};
 use http::StatusCode;
 use placement_service::http::names::{Named, cluster, in_cluster};
 use placement_service::http::shared::Shared;

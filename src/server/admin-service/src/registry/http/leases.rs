@@ -3,10 +3,11 @@
 use super::registry;
 use crate::registry::service::filter::Kind;
 use ::registry::entity::Key;
+use axum::Json;
 use axum::extract::State;
 use frontend::lease::http::parsed;
+use frontend::server::http::ApiError;
 use frontend::server::http::reference::{Api, about};
-use frontend::server::http::{ApiError, Json};
 use placement_service::http::names::{Named, in_cluster};
 use placement_service::http::shared::Shared;
 use serde::Serialize;

@@ -9,14 +9,15 @@ mod view;
 
 use super::service::Registry;
 use super::service::filter::{Filter, Kind, name_of};
+use axum::Json;
 use axum::extract::State;
 use axum::response::IntoResponse;
 use frontend::error::ServiceError;
 use frontend::raft::last_known;
+use frontend::server::http::ApiError;
 use frontend::server::http::condition::etag;
 use frontend::server::http::decode::{AFTER, LIMIT, Query};
 use frontend::server::http::reference::{Api, Parameter, RouteDoc, Values, about};
-use frontend::server::http::{ApiError, Json};
 use http::Uri;
 use placement_model::unlogged::intents::{IntentKind, IntentState};
 use placement_service::http::names::{Named, cluster, in_cluster};

@@ -3,11 +3,12 @@
 use super::registry;
 use super::view::{EntryView, into_owner};
 use crate::registry::service::discovery;
+use axum::Json;
 use axum::extract::{Request, State};
+use frontend::server::http::ApiError;
 use frontend::server::http::decode::{AFTER, LIMIT, Query};
 use frontend::server::http::reference::{Api, Parameter, Values, about};
 use frontend::server::http::shared::Changed;
-use frontend::server::http::{ApiError, Json};
 use http::Uri;
 use placement_service::http::names::{Named, in_cluster, named};
 use placement_service::http::pages::next_page;

@@ -2,11 +2,11 @@
 //!
 //! Also maps admin errors to statuses. The mapping for key-value requests is in `crate::error`.
 
-use super::Json;
 use super::condition;
 use crate::error::admin::AdminError;
 use crate::error::{LEADER_METADATA, OUTCOME_METADATA};
 use crate::error::{Outcome, ServiceError};
+use axum::Json;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode};
 use std::borrow::Cow;

@@ -5,7 +5,6 @@ mod access;
 pub mod condition;
 pub mod decode;
 pub mod error;
-mod json;
 pub mod json_body;
 pub mod layers;
 mod listener;
@@ -19,7 +18,6 @@ pub mod timeout_extension;
 mod write_deadline;
 
 pub use error::ApiError;
-pub use json::Json;
 pub use layers::{Limits, panic_text};
 pub use listener::Bounds;
 pub use listener::serve;

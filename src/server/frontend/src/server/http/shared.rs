@@ -1,6 +1,6 @@
 //! What the handlers of all features share.
 
-use super::Json;
+use axum::Json;
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -3,13 +3,14 @@
 use crate::http::names::{Named, cluster};
 use crate::http::shared::Shared;
 use crate::names::any_broker;
+use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::IntoResponse;
+use frontend::server::http::ApiError;
 use frontend::server::http::condition::{IF_TAG, etag, merge_versions, version_number};
 use frontend::server::http::decode::Query;
 use frontend::server::http::json_body;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use frontend::server::http::{ApiError, Json};
 use placement_model::entity::BrokerId;
 use rest_types::clusters::{ChangedSettings, Settings, SettingsChange};
 

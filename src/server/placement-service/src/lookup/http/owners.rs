@@ -3,11 +3,12 @@
 use crate::http::names::{Named, cluster};
 use crate::http::shared::Shared;
 use crate::lookup::service::OwnerQuery;
+use axum::Json;
 use axum::extract::State;
 use bytes::Bytes;
+use frontend::server::http::ApiError;
 use frontend::server::http::decode::Query;
 use frontend::server::http::reference::{Api, Parameter, Values, about};
-use frontend::server::http::{ApiError, Json};
 use planner::{OWNERS_MAX, PARTS_MAX};
 use rest_types::lookup::{KeyOwner, KeyOwners};
 

@@ -2,10 +2,11 @@
 
 use crate::http::names::{Named, shard};
 use crate::http::shared::Shared;
+use axum::Json;
 use axum::extract::{Request, State};
+use frontend::server::http::ApiError;
 use frontend::server::http::condition::{IF_TAG, merge_versions, version_number};
 use frontend::server::http::reference::{Api, about};
-use frontend::server::http::{ApiError, Json};
 use rest_types::moves::{MoveRequest, StartedMove};
 
 const HINT: &str = "send {\"from\": 1, \"to\": 4}, the ids of two brokers; \"expected_shard_epoch\" is an optional precondition";

@@ -4,9 +4,10 @@ use super::transferred;
 use crate::http::names::{Named, shard};
 use crate::http::shared::Shared;
 use crate::shards::recovery::{Candidate, Election};
+use axum::Json;
 use axum::extract::{Request, State};
+use frontend::server::http::ApiError;
 use frontend::server::http::reference::{Api, about};
-use frontend::server::http::{ApiError, Json};
 use rest_types::recovery::{CandidateLog, RecoveryRequest};
 use rest_types::shards::Transferred;
 
