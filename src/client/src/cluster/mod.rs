@@ -113,7 +113,8 @@ impl Client {
 }
 
 impl ClusterView {
-    /// The current layout. Do not hold it across an `await`: it blocks updates.
+    /// The current layout, which blocks updates while it is held. Release it before an `await`, and before any call
+    /// that reads this view again: that would wait forever behind a blocked update.
     pub fn layout(&self) -> watch::Ref<'_, Layout> {
         self.layout.borrow()
     }

@@ -1,9 +1,9 @@
 //! All replicas of a broker, and which of them are *asleep*: they have no periodic work, so scans pass over them.
 //!
 //! A replica falls asleep only if `Replica::may_sleep` says so, and every mutable access from outside this file wakes
-//! it, apart from `Replicas::visit_all`. What a sleeping replica does not own can still give it work, so scans visit it during a fault that concerns all
-//! leaders, and while a probe is due. Only a *sweep* of all replicas finds corruption that the storage has met in a
-//! read whose result has not reached the replica.
+//! it, apart from `Replicas::visit_all`. What a sleeping replica does not own can still give it work, so scans visit it
+//! during a fault that concerns all leaders, and while a probe is due. Only a *sweep* of all replicas finds corruption
+//! that the storage has met in a read whose result has not reached the replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Deref, RangeBounds};
